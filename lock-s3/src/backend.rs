@@ -1,10 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{
-    __private::{Logins, Redaction},
-    Error, Result,
-    backend::current_runtime,
-};
+use lock_core::{__private::Redaction, Result, backend::current_runtime};
 use lock_document::DocumentBackend;
 
 use crate::{
@@ -32,6 +28,7 @@ impl S3Backend {
     /// - [`InvalidInput`](lock_core::ErrorKind::InvalidInput): a setting is not valid, or the bucket does not exist.
     /// - [`Denied`](lock_core::ErrorKind::Denied): the keys or a certificate are refused, or a permission is missing.
     /// - [`Unsupported`](lock_core::ErrorKind::Unsupported): the store has no conditional writes, or ignores them.
+    ///   A bucket with versioning on Ceph is refused too.
     /// - [`Unavailable`](lock_core::ErrorKind::Unavailable): the store cannot be reached.
     /// - [`NoRuntime`](lock_core::ErrorKind::NoRuntime): there is no Tokio runtime here.
     ///
@@ -55,39 +52,29 @@ impl S3Backend {
     async fn connect_unredacted(options: S3Options) -> Result<Self> {
         current_runtime()?;
         let (mut protocol, keys) = (options.protocol, &options.keys);
-        let context = |place, key_service, given_keys| {
-            let (prefix, login) = (keys.prefix.to_string(), options.login.clone());
-            Arc::new(Context { place, prefix, login, key_service, given_keys, logins: Logins::default() })
-        };
         let documents = match &options.source {
             Source::Bucket(bucket) => {
-                let Client { builder, endpoint, key_service, given_keys } =
-                    Client::new(bucket, &options, Environment::of_process()).await?;
-                let context =
-                    context(format!("the bucket {bucket:?} at {}", endpoint.url), key_service, given_keys);
-                let open = || {
-                    let built = builder.clone().build().map_err(|error| {
-                        Error::invalid_input("the variables AWS_* are not valid").with_source(error)
-                    })?;
-                    Objects::built(built, Arc::clone(&context))
-                };
-                let probed = open()?;
-                let server = Server::connect(&probed, keys.clone(), Some(endpoint)).await?;
+                let client = Client::new(bucket, &options, Environment::of_process()).await?;
+                let probed = client.open()?;
+                let server = Server::connect(&probed, keys.clone(), Some(client.endpoint.clone())).await?;
                 if server.has_several_drives() {
                     // Always read before a grant. If MinIO lacks a quorum of drives, it accepts any write, and only a
                     // read detects the missing quorum.
                     protocol.reuse_for = Duration::ZERO;
                 }
-                // The application's runtime reuses the probe's client, which has already fetched credentials.
+                // The application's runtime reuses the probe's client, which already has a connection.
                 let mut probed = Some(probed);
                 let store = || {
-                    Ok(S3Store { objects: probed.take().map_or_else(open, Ok)?, server: Arc::clone(&server) })
+                    Ok(S3Store {
+                        objects: probed.take().map_or_else(|| client.open(), Ok)?,
+                        server: Arc::clone(&server),
+                    })
                 };
                 DocumentBackend::open(store, protocol)?
             }
             Source::Store(given) => {
-                let objects =
-                    Objects::given(Arc::clone(given), context(format!("the store {given}"), None, None))?;
+                let context = Context::new(format!("the store {given}"), &options);
+                let objects = Objects::given(Arc::clone(given), Arc::new(context))?;
                 let server = Server::connect(&objects, keys.clone(), None).await?;
                 protocol.clock_lag = ServerClock::LAG;
                 DocumentBackend::new(S3Store { objects, server }, protocol)

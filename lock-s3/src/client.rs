@@ -8,16 +8,18 @@ use lock_core::{
 };
 use object_store::{
     ClientConfigKey, ClientOptions, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut},
+    aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut},
     client::{HttpClient, HttpConnector},
 };
 
 use crate::{
     S3Options,
-    error::KeyService,
+    error::{Context, KeyService},
     given_keys::{GivenKeys, check_header},
     http::Connector,
+    objects::Objects,
     syntax::{consists_of, is_plain_name},
+    temporary_keys::TemporaryKeys,
 };
 
 /// The variables `AWS_*` of a process.
@@ -28,14 +30,13 @@ pub(crate) struct Environment {
 
 /// All that is needed to build a client.
 pub(crate) struct Client {
-    pub(crate) builder: AmazonS3Builder,
+    builder: AmazonS3Builder,
     pub(crate) endpoint: Endpoint,
-    pub(crate) key_service: Option<KeyService>,
-    pub(crate) given_keys: Option<Arc<GivenKeys>>,
+    context: Arc<Context>,
 }
 
 /// The server of the bucket.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     pub(crate) url: String,
     pub(crate) tls: TlsMode,
@@ -121,7 +122,7 @@ impl Client {
         let http = connector.connect(&unsigned).map_err(|error| {
             Error::new(ErrorKind::Internal, "the HTTP client could not be set up").with_source(error)
         })?;
-        let builder = builder
+        let mut builder = builder
             .with_bucket_name(bucket)
             .with_virtual_hosted_style_request(is_virtual_hosted)
             .with_conditional_put(S3ConditionalPut::ETagMatch)
@@ -130,8 +131,27 @@ impl Client {
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_http_connector(connector);
         let is_from_variable = chosen.is_some() && options.endpoint.is_none();
-        Ok(Self { builder, endpoint: Endpoint { url, tls, is_from_variable, http }, key_service, given_keys })
+        let endpoint = Endpoint { url, tls, is_from_variable, http };
+        let mut temporary_keys = None;
+        if given_keys.is_none() && builder.get_config_value(&Key::AccessKeyId).is_none() {
+            let service = Arc::clone(build(&builder)?.credentials());
+            let keys = Arc::new(TemporaryKeys::new(service, options.login.connect_timeout)?);
+            (builder, temporary_keys) = (builder.with_credentials(keys.clone()), Some(keys));
+        }
+        let context = Context::new(format!("the bucket {bucket:?} at {}", endpoint.url), options);
+        let context = Arc::new(Context { key_service, given_keys, temporary_keys, ..context });
+        Ok(Self { builder, endpoint, context })
     }
+
+    /// Builds a client with connections of its own.
+    pub(crate) fn open(&self) -> Result<Objects> {
+        Objects::built(build(&self.builder)?, Arc::clone(&self.context))
+    }
+}
+
+fn build(builder: &AmazonS3Builder) -> Result<AmazonS3> {
+    let built = builder.clone().build();
+    built.map_err(|error| Error::invalid_input("the variables AWS_* are not valid").with_source(error))
 }
 
 /// Returns `true` if the bucket is left out of the path of requests.

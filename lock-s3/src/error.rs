@@ -13,7 +13,7 @@ use lock_core::{
 use lock_tls::Problem;
 use object_store::client::{HttpError, HttpErrorKind};
 
-use crate::given_keys::GivenKeys;
+use crate::{S3Options, given_keys::GivenKeys, temporary_keys::TemporaryKeys};
 
 /// The codes with which a store refuses the login itself, rather than one action or one object.
 const REFUSED_LOGIN: &[&str] = &[
@@ -56,6 +56,7 @@ pub(crate) struct Context {
     pub(crate) login: Login,
     pub(crate) key_service: Option<KeyService>,
     pub(crate) given_keys: Option<Arc<GivenKeys>>,
+    pub(crate) temporary_keys: Option<Arc<TemporaryKeys>>,
     pub(crate) logins: Logins,
 }
 
@@ -73,6 +74,20 @@ pub(crate) enum KeyService {
 }
 
 impl Context {
+    /// Creates the context of a store that finds its own keys.
+    pub(crate) fn new(place: String, options: &S3Options) -> Self {
+        let (prefix, login) = (options.keys.prefix.to_string(), options.login.clone());
+        Self {
+            place,
+            prefix,
+            login,
+            key_service: None,
+            given_keys: None,
+            temporary_keys: None,
+            logins: Logins::default(),
+        }
+    }
+
     /// Returns an error if the store has recently refused the login, unless the keys have changed since.
     pub(crate) async fn admit(&self) -> Result<(), Error> {
         match (self.logins.admit(&self.place), &self.given_keys) {
@@ -84,8 +99,7 @@ impl Context {
     /// Returns the error for a failed request. A refused login can be worth retrying, but a missing permission is final.
     pub(crate) fn failed(&self, action: Action, cause: &object_store::Error) -> Error {
         let (error, text) = (self.explain(action, cause), cause.to_string());
-        let is_login = status_of(&text) == Some(401)
-            || code_of(&text).is_some_and(|code| REFUSED_LOGIN.contains(&code))
+        let is_login = refuses_keys(cause)
             || self.key_service.as_ref().is_some_and(|service| service.has_caused(&text))
             || Problem::of(cause).is_some();
         // `Route` has already recorded a refused handshake. Recording it here would also hold up the requests on
@@ -150,7 +164,8 @@ impl Context {
                 (ErrorKind::InvalidInput, format!("{place} does not exist; create it, or correct the URL"))
             }
             (Some("AccessDenied"), _) | (None, Some(403)) => {
-                (ErrorKind::Denied, format!("{place} refused the request ({answer}); {}", self.grant(action)))
+                let advice = self.advice_after_denial(action, &answer);
+                (ErrorKind::Denied, format!("{place} refused the request ({answer}); {advice}"))
             }
             (code, _)
                 if code == Some("AuthorizationHeaderMalformed") || text.contains("redirect without") =>
@@ -185,7 +200,7 @@ impl Context {
             (None, Some(400)) if text.contains("HTTPS") => {
                 (ErrorKind::InvalidInput, format!("{place} requires TLS; write https:// in the endpoint"))
             }
-            (code, Some(300..=407 | 410..=428)) if code != Some("RequestTimeout") => {
+            (_, Some(300..=407 | 410..=428)) if !is_temporary(error) => {
                 (ErrorKind::InvalidInput, format!("{place} refused the request ({answer})"))
             }
             // Any other error must be transient, because a write may still take effect.
@@ -214,6 +229,22 @@ impl Context {
         match causes(error).find_map(|cause| cause.downcast_ref().and_then(io::Error::raw_os_error)) {
             Some(code) => unanswered.with_source(io::Error::from_raw_os_error(code)),
             None => unanswered,
+        }
+    }
+
+    /// Returns the advice for `AccessDenied`. AWS says whether a policy denies the request or no policy allows it, but
+    /// other stores do not.
+    fn advice_after_denial(&self, action: Action, answer: &str) -> String {
+        const ENCRYPTION: &str =
+            "if a policy requires encrypted uploads, set AWS_SERVER_SIDE_ENCRYPTION=AES256";
+        const DENIED: &str = "a policy denies this request, which no grant can override";
+        match (action, answer.contains("explicit deny")) {
+            (Action::Write, true) => format!("{DENIED}; {ENCRYPTION}"),
+            (_, true) => DENIED.into(),
+            (Action::Write, false) if !answer.contains("policy allows") => {
+                format!("{}; or, {ENCRYPTION}", self.grant(action))
+            }
+            (_, false) => self.grant(action),
         }
     }
 
@@ -261,11 +292,37 @@ impl KeyService {
     }
 }
 
-/// Returns `true` if the store or STS has rejected the request because of a rate limit.
+/// Wraps the error of a source of keys, so that object_store can return it.
+pub(crate) fn store_error(cause: impl StdError + Send + Sync + 'static) -> object_store::Error {
+    object_store::Error::Generic { store: "S3", source: Box::new(cause) }
+}
+
+/// Returns `true` if the store has refused the login itself.
+pub(crate) fn refuses_keys(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    status_of(&text) == Some(401) || code_of(&text).is_some_and(|code| REFUSED_LOGIN.contains(&code))
+}
+
+/// Returns `true` if the store, KMS or STS has rejected the request because of a rate limit, so that it had no effect.
 pub(crate) fn is_throttled(error: &object_store::Error) -> bool {
     let text = error.to_string();
+    let code = code_of(&text).map(|code| code.trim_start_matches("KMS."));
     status_of(&text) == Some(429)
-        || matches!(code_of(&text), Some("Throttling" | "ThrottlingException" | "RequestLimitExceeded"))
+        || matches!(code, Some("Throttling" | "ThrottlingException" | "RequestLimitExceeded"))
+}
+
+/// Returns `true` if the store asks for fewer requests with a 503. A write that gets this answer may still take effect.
+pub(crate) fn is_slow_down(error: &object_store::Error) -> bool {
+    code_of(&error.to_string()) == Some("SlowDown")
+}
+
+/// Returns `true` if a write has met another write of the same object, and its condition was therefore not checked.
+pub(crate) fn is_concurrent_write(error: &object_store::Error) -> bool {
+    let text = error.to_string();
+    matches!(
+        code_of(&text),
+        Some("ConditionalRequestConflict" | "OperationAborted" | "ConcurrentModification")
+    )
 }
 
 /// Returns `true` if a server was reached, and a retry of the request is likely to succeed soon.
@@ -273,6 +330,7 @@ pub(crate) fn is_temporary(error: &object_store::Error) -> bool {
     let text = error.to_string();
     is_throttled(error)
         || matches!(status_of(&text), Some(408 | 500..))
+        || is_concurrent_write(error)
         || matches!(code_of(&text), Some("RequestTimeout" | "IDPCommunicationError"))
         || has_broken(error)
 }

@@ -10,7 +10,7 @@ use lock_core::{
 };
 use object_store::{CredentialProvider, aws::AwsCredential};
 
-use crate::S3Options;
+use crate::{S3Options, error::store_error};
 
 /// Reads the password file and the URL file for every request, because every request is a login.
 #[derive(Debug)]
@@ -54,8 +54,7 @@ impl CredentialProvider for GivenKeys {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let failed = |error: Error| object_store::Error::Generic { store: "S3", source: error.into() };
-        self.last.update(self.load().await).map_err(failed)
+        self.last.update(self.load().await).map_err(store_error)
     }
 }
 

@@ -47,9 +47,11 @@ impl Hazard {
                 "narrow the rule so that it does not cover the prefix; each lock name then keeps one small object",
             ),
             Self::Versioning => (
-                "the bucket has versioning, so each renewal leaves an old version that costs money".into(),
-                "add a lifecycle rule that expires only the noncurrent versions below the prefix; they cannot be \
-                 restored afterwards, so keep no other data there",
+                "the bucket has versioning, so each renewal leaves an old version that costs money, and on Ceph two \
+                 clients can hold a lock"
+                    .into(),
+                "on Ceph, move to a bucket that never had versioning; elsewhere, add a lifecycle rule that expires only \
+                 the noncurrent versions below the prefix; they cannot be restored afterwards, so keep no other data there",
             ),
             Self::Replication => (
                 "the objects of locks take part in replication, and a client of the other bucket can get a lock that \

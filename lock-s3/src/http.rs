@@ -34,6 +34,8 @@ use crate::{hazards::Hazard, pool::Pool};
 pub(crate) struct Origin {
     pub(crate) date: Option<SystemTime>,
     pub(crate) product: Option<String>,
+    /// Whether the answer comes from Ceph. Behind a proxy that replaces `Server`, only the answer to a read shows that.
+    pub(crate) is_ceph: bool,
     pub(crate) hazards: Vec<Hazard>,
 }
 
@@ -143,6 +145,8 @@ impl HttpService for Service {
         let origin = Origin {
             date: text(header::DATE).and_then(|date| httpdate::parse_http_date(date).ok()),
             product: text(header::SERVER).map(str::to_owned),
+            is_ceph: text(header::SERVER).is_some_and(|server| server.starts_with("Ceph Object Gateway"))
+                || response.headers().contains_key("x-rgw-object-type"),
             hazards: Hazard::in_answer(response.headers()),
         };
         response.extensions_mut().insert(origin);

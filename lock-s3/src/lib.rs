@@ -19,7 +19,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! To supply your own client, see [`S3Options::with_store`]. The backend is tested on MinIO, but not on AWS.
+//! To supply your own client, see [`S3Options::with_store`]. The backend is tested on MinIO and Ceph, but not on AWS.
 //! `lock-s3/README.md` in the repository describes the setup, the permissions, the cost, and which stores are safe.
 
 mod backend;
@@ -39,6 +39,7 @@ mod probe;
 mod scratch;
 mod store;
 mod syntax;
+mod temporary_keys;
 mod timeout;
 
 use lock_core::backend::{Driver, connecting};

@@ -1,5 +1,5 @@
 use std::{
-    fmt,
+    fmt, mem,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -9,6 +9,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
+    __private::{round_trip_time_left, with_retry_after},
     Error, ErrorKind, Result,
     backend::{BackgroundThread, random_part, runtime_shut_down},
 };
@@ -18,11 +19,14 @@ use object_store::{
     list::{PaginatedListOptions, PaginatedListStore},
     path::Path,
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    error::{Action, Context, is_temporary, is_throttled, lacks_more_than_the_object},
+    error::{
+        Action, Context, is_concurrent_write, is_slow_down, is_temporary, is_throttled,
+        lacks_more_than_the_object, refuses_keys,
+    },
     http::Origin,
     timeout::timeout_except_lookups,
 };
@@ -40,6 +44,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 /// How many times a throttled request is retried. The retries span more than a second, because Cloudflare R2 allows
 /// only one write per key per second.
 const AFTER_THROTTLING: u32 = 4;
+
+/// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
+const THROTTLED_PAUSE: Duration = Duration::from_secs(3);
 
 /// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
@@ -133,13 +140,16 @@ impl Objects {
     }
 
     /// Writes an object. Returns `None` if the condition does not hold (412), or another write is in progress (409).
+    /// A [retrying](Self::retrying) handle repeats the write in the second case.
     pub(crate) async fn put(&self, key: &Path, json: String, mode: PutMode) -> Result<Option<PutResult>> {
         let payload = PutPayload::from(json);
         let request = || {
             let (store, key, payload) = (Arc::clone(&self.store), key.clone(), payload.clone());
             let options = PutOptions { mode: mode.clone(), ..PutOptions::default() };
+            let is_retrying = self.is_retrying;
             async move {
                 match store.put_opts(&key, payload, options).await {
+                    Err(error) if is_retrying && is_concurrent_write(&error) => Err(error),
                     Err(error @ (StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }))
                         if !lacks_more_than_the_object(&error) =>
                     {
@@ -192,31 +202,49 @@ impl Objects {
         F: Future<Output = object_store::Result<T>> + Send + 'static,
     {
         self.context.admit().await?;
-        let mut repeated = 0;
+        let (mut repeated, mut has_new_keys) = (0, false);
         loop {
-            let result = self.run(action, request()).await?.map_err(|cause| {
-                let error = self.context.failed(action, &cause);
-                let pause = self.pause(action, &cause, repeated).filter(|_| error.is_transient());
-                (error, pause)
-            });
-            self.is_failing.store(result.as_ref().is_err_and(|(error, _)| error.is_transient()), Relaxed);
-            match result {
+            let sent = Instant::now();
+            let cause = match self.run(action, request()).await? {
                 Ok(answer) => {
+                    self.is_failing.store(false, Relaxed);
                     self.context.logins.accepted(&self.context.place);
                     return Ok(answer);
                 }
-                Err((error, None)) => return Err(error),
-                Err((_, Some(pause))) => tokio::time::sleep(pause).await,
+                Err(cause) => cause,
+            };
+            // Temporary keys are used until the store refuses them, so the first refusal is no failure yet.
+            if let Some(keys) = self.context.temporary_keys.as_ref().filter(|_| refuses_keys(&cause)) {
+                keys.forget();
+                if !mem::replace(&mut has_new_keys, true) {
+                    continue;
+                }
+            }
+            let error = self.context.failed(action, &cause);
+            let is_throttled = is_throttled(&cause) || is_slow_down(&cause) && action != Action::Write;
+            self.is_failing.store(error.is_transient(), Relaxed);
+            let fits =
+                |pause: &Duration| round_trip_time_left().is_none_or(|left| *pause + sent.elapsed() < left);
+            match self.pause(action, &cause, is_throttled, repeated).filter(|_| error.is_transient()) {
+                Some(pause) if !is_throttled || fits(&pause) => tokio::time::sleep(pause).await,
+                _ if is_throttled => return Err(with_retry_after(error, THROTTLED_PAUSE)),
+                _ => return Err(error),
             }
             repeated += 1;
         }
     }
 
     /// Returns how long to wait before retrying after a transient error, or `None` if the caller should get the error.
-    fn pause(&self, action: Action, cause: &StoreError, repeated: u32) -> Option<Duration> {
+    fn pause(
+        &self,
+        action: Action,
+        cause: &StoreError,
+        is_throttled: bool,
+        repeated: u32,
+    ) -> Option<Duration> {
         let most = if self.is_retrying && is_temporary(cause) {
             AFTER_FAILURE
-        } else if is_throttled(cause) {
+        } else if is_throttled {
             // A throttled request had no effect, so even a write to a lock is safe to retry.
             AFTER_THROTTLING
         } else {

@@ -5,7 +5,11 @@ use std::time::{Duration, SystemTime};
 use lock_core::{Error, ErrorKind, Result};
 use object_store::{PutMode, UpdateVersion, path::Path};
 
-use crate::objects::{Object, Objects};
+use crate::{
+    hazards::Hazard,
+    http::Origin,
+    objects::{Object, Objects},
+};
 
 /// For how long other clients rely on one client's successful conditional write instead of repeating it. All clients
 /// probe the same key, which R2 lets them write only once a second, and a versioned bucket keeps every write.
@@ -54,6 +58,7 @@ pub(crate) async fn probe(objects: &Objects, key: &Path) -> Result<Dialect> {
 }
 
 async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
+    let mut is_versioned_on_ceph = false;
     // Try each way of quoting the ETag twice, because the write may conflict with another client's probe.
     for quoting in [Quoting::Kept, Quoting::Kept, Quoting::Removed, Quoting::Removed] {
         let object = objects.get(key).await?.ok_or_else(|| {
@@ -61,21 +66,45 @@ async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
             Error::new(ErrorKind::Unavailable, text)
         })?;
         let product = Product::of(object.origin.product.as_deref());
-        if let Some(quoting) = Quoting::proved_by(&object) {
+        // The read describes an old object, and versioning may have been suspended since. Only a write shows that.
+        is_versioned_on_ceph = object.origin.is_ceph && is_versioned(&object.origin);
+        if let Some(quoting) = Quoting::proved_by(&object).filter(|_| !is_versioned_on_ceph) {
             return Ok(Dialect { product, quoting });
         }
         let e_tag = object.meta.e_tag.ok_or_else(|| {
             Error::new(ErrorKind::Unsupported, format!("{objects:?} gives no ETag, which If-Match needs"))
         })?;
-        if objects.put(key, quoting.proof().into(), quoting.if_match(&e_tag)).await?.is_some() {
+        if let Some(written) = objects.put(key, quoting.proof().into(), quoting.if_match(&e_tag)).await? {
+            if object.origin.is_ceph && written.extensions.get().is_some_and(is_versioned) {
+                return Err(unsafe_on_ceph(objects));
+            }
             return Ok(Dialect { product, quoting });
         }
+    }
+    if is_versioned_on_ceph {
+        return Err(unsafe_on_ceph(objects));
     }
     let text = format!(
         "{objects:?} refuses a write although its If-Match has the object's ETag, with quotes or without, so no lock \
          could be acquired; use another store, or remove a proxy that changes ETags"
     );
     Err(Error::new(ErrorKind::Unsupported, text))
+}
+
+fn is_versioned(answer: &Origin) -> bool {
+    answer.hazards.contains(&Hazard::Versioning)
+}
+
+/// Ceph 20 accepts several writes with the same `If-Match` if the bucket has versioning. Suspending it is no way out,
+/// because Ceph then refuses every `If-Match` for an object that was written before.
+fn unsafe_on_ceph(objects: &Objects) -> Error {
+    let text = format!(
+        "{objects:?} is on Ceph and has or had versioning, so its conditional writes cannot protect a lock. To keep \
+         fencing tokens and job records, stop all clients, copy the objects {}/* to a bucket that never had \
+         versioning, for example with `aws s3 sync`, and put that bucket into the URL",
+        objects.context.prefix
+    );
+    Error::new(ErrorKind::Unsupported, text)
 }
 
 fn ignores(objects: &Objects, header: &str) -> Error {

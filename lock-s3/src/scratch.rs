@@ -1,16 +1,12 @@
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use lock_core::{
-    __private::Logins,
-    Error, Result,
+    Result,
     backend::{Namespace, Scratch, locks_examined},
 };
 
 use crate::{
     S3Options,
     client::{Client, Environment},
-    error::Context,
     objects::Objects,
 };
 
@@ -64,21 +60,6 @@ impl Namespace for Folder {
 impl Folder {
     /// Opens the bucket without the probe, so that cleaning up also works on a store that ignores conditions.
     async fn open(&self) -> Result<Objects> {
-        let Self { bucket, options } = self;
-        let Client { builder, endpoint, key_service, given_keys } =
-            Client::new(bucket, options, Environment::of_process()).await?;
-        let place = format!("the bucket {bucket:?} at {}", endpoint.url);
-        let context = Context {
-            place,
-            prefix: options.keys.prefix.to_string(),
-            login: options.login.clone(),
-            key_service,
-            given_keys,
-            logins: Logins::default(),
-        };
-        let store = builder
-            .build()
-            .map_err(|error| Error::invalid_input("the variables AWS_* are not valid").with_source(error))?;
-        Ok(Objects::built(store, Arc::new(context))?.retrying())
+        Ok(Client::new(&self.bucket, &self.options, Environment::of_process()).await?.open()?.retrying())
     }
 }

@@ -72,6 +72,7 @@ fn context() -> Arc<Context> {
         login: Login::new(Duration::from_secs(600)),
         key_service: Some(KeyService::Sts { url: URL.into(), role: "locker".into() }),
         given_keys: None,
+        temporary_keys: None,
         logins: Logins::default(),
     })
 }
@@ -80,8 +81,7 @@ async fn read(store: AmazonS3, context: Arc<Context>) -> Result<(), Error> {
     Objects::built(store, context)?.connecting().get(&"a".into()).await.map(drop)
 }
 
-/// A token file can also be found missing after startup, because renewals have their own store, which fetches its keys
-/// later.
+/// A token file can also be found missing after startup, when the keys have expired.
 #[tokio::test]
 async fn a_missing_token_file_is_final_only_at_startup() {
     let (file, context) = (tempfile::NamedTempFile::new().unwrap(), context());

@@ -118,3 +118,18 @@ async fn a_denied_read_of_a_missing_object_names_the_list_permission() {
     let error = connect(&url).await.unwrap().acquire(&claim("a", LONG)).await.map(drop).unwrap_err();
     assert_says(&error, ErrorKind::Denied, "s3:ListBucket");
 }
+
+#[tokio::test]
+async fn an_explicit_deny_is_told_from_a_missing_grant() {
+    let denied = "User: a is not authorized to perform: s3:PutObject on resource: b";
+    for (message, expected) in [
+        (format!("{denied} with an explicit deny in a resource-based policy"), [false, true]),
+        (format!("{denied} because no identity-based policy allows the s3:PutObject action"), [true, false]),
+        ("Access Denied.".into(), [true, true]),
+    ] {
+        let url = stub(move |_| (403, format!("<Code>AccessDenied</Code><Message>{message}</Message>")));
+        let error = connect(&url).await.unwrap_err().to_string();
+        let advice = ["grant s3:PutObject", "AWS_SERVER_SIDE_ENCRYPTION=AES256"];
+        assert_eq!(advice.map(|words| error.contains(words)), expected, "{error}");
+    }
+}

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
 mod answers;
+mod ceph;
 mod connecting;
 mod full;
 mod hazards;
@@ -14,3 +15,4 @@ mod permissions;
 mod proxies;
 mod recovery;
 mod support;
+mod throttling;

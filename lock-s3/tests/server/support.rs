@@ -85,10 +85,25 @@ pub(crate) fn relay(
         if let Some(answer) = rule(&request.to_lowercase()) {
             return send(&client, "Server: relay", answer);
         }
-        let mut server = TcpStream::connect(server)?;
-        server.write_all(request.replacen("\r\n", "\r\nconnection: close\r\n", 1).as_bytes())?;
-        io::copy(&mut server, &mut client).map(drop)
+        io::copy(&mut forward(server, &request)?, &mut client).map(drop)
     })
+}
+
+/// Forwards each request to a server, and lets `change` edit the text of the answer. `change` also gets the request.
+pub(crate) fn editing_relay(
+    server: SocketAddr,
+    change: impl Fn(&str, String) -> String + Send + Sync + 'static,
+) -> SocketAddr {
+    serve(move |mut client| {
+        let request = read_request(&mut BufReader::new(&client))?;
+        client.write_all(change(&request, io::read_to_string(forward(server, &request)?)?).as_bytes())
+    })
+}
+
+fn forward(server: SocketAddr, request: &str) -> io::Result<TcpStream> {
+    let mut server = TcpStream::connect(server)?;
+    server.write_all(request.replacen("\r\n", "\r\nconnection: close\r\n", 1).as_bytes())?;
+    Ok(server)
 }
 
 fn send(mut client: &TcpStream, headers: &str, (status, body): (u16, String)) -> io::Result<()> {

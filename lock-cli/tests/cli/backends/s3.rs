@@ -1,4 +1,13 @@
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    thread,
+    time::{Duration, SystemTime},
+};
+
 use lock_conformance::{Server, servers::Minio};
+use serde_json::json;
 
 use crate::support::{Place, hold_at, polylock, run_at, text};
 
@@ -46,4 +55,35 @@ fn no_variable_of_aws_moves_the_locks_of_a_url_in_silence() {
     check.args(["check", &url.replace(&format!("endpoint={}&", server.endpoint()), "")]);
     let output = check.env("AWS_ENDPOINT_URL_S3", server.endpoint()).output().unwrap();
     assert!(text(&output.stdout).contains("risk: the endpoint comes from a variable"), "{output:?}");
+}
+
+/// The keys expire in four minutes, which is when object_store begins to refresh them before every request.
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_lock_is_kept_with_valid_keys_while_the_service_that_issues_them_is_down() {
+    for hangs in [false, true] {
+        let (place, server, service) =
+            (Place::new(), Minio::start().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let (address, started) = (service.local_addr().unwrap(), place.path("started"));
+        let expiry = humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(240));
+        let (id, secret) = (Minio::ACCESS_KEY, Minio::SECRET_KEY);
+        let keys = json!({ "AccessKeyId": id, "SecretAccessKey": secret, "Token": "", "Expiration": expiry.to_string() });
+        thread::spawn(move || {
+            let mut unanswered = Vec::new();
+            for mut client in service.incoming().flatten() {
+                BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+                match (started.exists(), hangs) {
+                    (false, _) => drop(write!(client, "HTTP/1.0 200 OK\r\n\r\n{keys}")),
+                    (true, false) => drop(write!(client, "HTTP/1.0 503 Service Unavailable\r\n\r\n")),
+                    (true, true) => unanswered.push(client),
+                }
+            }
+        });
+        fs::write(place.path("token"), "dummy").unwrap();
+        let url = format!("s3://{}?endpoint={}&connect_timeout=30s&ttl=9s", Minio::BUCKET, server.endpoint());
+        let mut run = run_at(&url, &place.path(""), &["n", "--", "sh", "-c", "touch started; sleep 10"]);
+        run.env("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("http://{address}/keys"));
+        let output = run.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", place.path("token")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
 }

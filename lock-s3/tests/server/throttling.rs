@@ -1,0 +1,68 @@
+//! Answers which say that a request had no effect, and may be repeated.
+
+use std::{
+    sync::atomic::{AtomicUsize, Ordering::SeqCst},
+    time::Duration,
+};
+
+use lock_conformance::{Server, servers::Minio};
+use lock_core::{
+    __private::retry_after,
+    ErrorKind, Locks, Options,
+    backend::Backend,
+    recipes::{Once, Slot},
+};
+
+use crate::support::{LONG, assert_says, claim, connect, probed, refusal, relay, stub};
+
+#[tokio::test]
+async fn a_try_and_a_job_succeed_although_every_other_request_is_throttled() {
+    let server = Minio::start().unwrap();
+    for (method, status, code) in
+        [("get ", 503, "SlowDown"), ("", 400, "ThrottlingException"), ("", 400, "KMS.ThrottlingException")]
+    {
+        let requests = AtomicUsize::new(0);
+        let rule = move |request: &str| {
+            (request.starts_with(method) && requests.fetch_add(1, SeqCst).is_multiple_of(2))
+                .then(|| refusal(status, code))
+        };
+        let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
+        let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
+        let lock = Locks::with_options(backend, options).unwrap().lock(code).unwrap();
+        let (guard, slot) = (lock.try_acquire().await.unwrap().unwrap(), Slot::key("v1").unwrap());
+        let Once::Due(job) = guard.begin(&slot).await.unwrap() else { panic!("not due") };
+        job.complete().await.unwrap();
+        assert!(lock.completion(&slot).await.unwrap().is_some(), "{code}");
+    }
+}
+
+#[tokio::test]
+async fn lasting_throttling_makes_a_waiter_pause() {
+    let url = stub(|request| probed(request).unwrap_or_else(|| refusal(503, "SlowDown")));
+    let error = connect(&url).await.unwrap().acquire(&claim("a", LONG)).await.unwrap_err();
+    assert_says(&error, ErrorKind::Unavailable, "SlowDown");
+    assert!(retry_after(&error).is_some());
+}
+
+#[tokio::test]
+async fn a_write_of_the_probe_that_meets_another_proves_nothing() {
+    let conflict = || refusal(409, "ConditionalRequestConflict");
+    let conflicts = AtomicUsize::new(0);
+    let correct = stub(move |request| {
+        let is_true = request.contains("\nif-match: \"1\"");
+        if is_true && conflicts.fetch_add(1, SeqCst) < 4 {
+            conflict()
+        } else {
+            probed(request).unwrap_or_else(|| (404, String::new()))
+        }
+    });
+    connect(&correct).await.unwrap();
+
+    let conflicts = AtomicUsize::new(0);
+    let ignores_if_match = stub(move |request| match request.contains("\nif-match:") {
+        true if conflicts.fetch_add(1, SeqCst) == 0 => conflict(),
+        true => (200, String::new()),
+        false => probed(request).unwrap_or_else(|| (404, String::new())),
+    });
+    assert_says(&connect(&ignores_if_match).await.unwrap_err(), ErrorKind::Unsupported, "(If-Match)");
+}
