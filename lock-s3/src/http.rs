@@ -39,6 +39,16 @@ pub(crate) struct Origin {
     pub(crate) hazards: Vec<Hazard>,
 }
 
+impl Origin {
+    pub(crate) fn is_versioned(&self) -> bool {
+        self.hazards.contains(&Hazard::Versioning)
+    }
+
+    pub(crate) fn is_versioned_on_ceph(&self) -> bool {
+        self.is_ceph && self.is_versioned()
+    }
+}
+
 /// What all HTTP clients of a backend share.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {

@@ -6,7 +6,6 @@ use lock_core::{Error, ErrorKind, Result};
 use object_store::{PutMode, UpdateVersion, path::Path};
 
 use crate::{
-    hazards::Hazard,
     http::Origin,
     objects::{Object, Objects},
 };
@@ -67,7 +66,7 @@ async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
         })?;
         let product = Product::of(object.origin.product.as_deref());
         // The read describes an old object, and versioning may have been suspended since. Only a write shows that.
-        is_versioned_on_ceph = object.origin.is_ceph && is_versioned(&object.origin);
+        is_versioned_on_ceph = object.origin.is_versioned_on_ceph();
         if let Some(quoting) = Quoting::proved_by(&object).filter(|_| !is_versioned_on_ceph) {
             return Ok(Dialect { product, quoting });
         }
@@ -75,7 +74,7 @@ async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
             Error::new(ErrorKind::Unsupported, format!("{objects:?} gives no ETag, which If-Match needs"))
         })?;
         if let Some(written) = objects.put(key, quoting.proof().into(), quoting.if_match(&e_tag)).await? {
-            if object.origin.is_ceph && written.extensions.get().is_some_and(is_versioned) {
+            if object.origin.is_ceph && written.extensions.get().is_some_and(Origin::is_versioned) {
                 return Err(unsafe_on_ceph(objects));
             }
             return Ok(Dialect { product, quoting });
@@ -91,13 +90,9 @@ async fn try_true_condition(objects: &Objects, key: &Path) -> Result<Dialect> {
     Err(Error::new(ErrorKind::Unsupported, text))
 }
 
-fn is_versioned(answer: &Origin) -> bool {
-    answer.hazards.contains(&Hazard::Versioning)
-}
-
 /// Ceph 20 accepts several writes with the same `If-Match` if the bucket has versioning. Suspending it is no way out,
 /// because Ceph then refuses every `If-Match` for an object that was written before.
-fn unsafe_on_ceph(objects: &Objects) -> Error {
+pub(crate) fn unsafe_on_ceph(objects: &Objects) -> Error {
     let text = format!(
         "{objects:?} is on Ceph and has or had versioning, so its conditional writes cannot protect a lock. To keep \
          fencing tokens and job records, stop all clients, copy the objects {}/* to a bucket that never had \

@@ -18,7 +18,7 @@ use crate::{
     http::Origin,
     keys::Keys,
     objects::{Object, Objects},
-    probe::{Dialect, Product, probe},
+    probe::{Dialect, Product, probe, unsafe_on_ceph},
 };
 
 /// How many objects a list of locks reads at once.
@@ -40,9 +40,9 @@ pub(crate) struct Server {
     dialect: Dialect,
     drives: Option<SeveralDrives>,
     clock: ServerClock,
-    /// The hazards that the last read of a lock revealed. The probe's object is not enough to detect them, because it
-    /// may have been written before the bucket's settings changed.
-    hazards: Mutex<Vec<Hazard>>,
+    /// What the last read of a lock revealed. The probe's object is not enough to detect hazards, because it may have
+    /// been written before the bucket's settings changed.
+    last_read: Mutex<Origin>,
 }
 
 impl Server {
@@ -57,8 +57,8 @@ impl Server {
             Some(endpoint) => SeveralDrives::detect(endpoint, dialect.product, limit).await,
             None => None,
         };
-        let (clock, hazards) = Default::default();
-        Ok(Arc::new(Self { keys, endpoint, dialect, drives, clock, hazards }))
+        let (clock, last_read) = Default::default();
+        Ok(Arc::new(Self { keys, endpoint, dialect, drives, clock, last_read }))
     }
 
     pub(crate) fn has_several_drives(&self) -> bool {
@@ -73,8 +73,9 @@ impl S3Store {
             None => self.objects.get(key).await?,
         };
         let Some(Object { meta, origin, body }) = object else { return Ok(None) };
-        *self.server.hazards.lock() = origin.hazards;
-        let now = match origin.date {
+        let date = origin.date;
+        *self.server.last_read.lock() = origin;
+        let now = match date {
             Some(date) => date,
             None => self.server.clock.now(&self.objects, &self.server.keys.clock()).await?,
         };
@@ -88,10 +89,23 @@ impl S3Store {
 
     async fn write(&self, key: &Path, document: &Document, mode: PutMode) -> Result<Outcome> {
         let Some(result) = self.objects.put(key, document.to_json(), mode).await? else {
+            self.check_conflict(key).await?;
             return Ok(Outcome::Conflict);
         };
         let token_floor = result.extensions.get::<Origin>().and_then(|origin| origin.date).map(token_floor);
         Ok(Outcome::Written { version: self.version(result.e_tag)?, token_floor })
+    }
+
+    /// Returns an error if no write of this object can ever succeed, because Ceph's versioning has been suspended.
+    async fn check_conflict(&self, key: &Path) -> Result<()> {
+        // The last read may have been of another lock, so read this one to be sure.
+        let is_suspect = self.server.last_read.lock().is_versioned_on_ceph();
+        if is_suspect
+            && self.objects.get(key).await?.is_some_and(|object| object.origin.is_versioned_on_ceph())
+        {
+            return Err(unsafe_on_ceph(&self.objects));
+        }
+        Ok(())
     }
 
     /// Converts an ETag to a version. A missing ETag is a transient error, because a write may have taken effect.
@@ -178,7 +192,7 @@ impl Store for S3Store {
             result => drop(result?),
         }
         let mut hazards = BTreeSet::from_iter(origin.hazards);
-        hazards.extend(self.server.hazards.lock().iter());
+        hazards.extend(&self.server.last_read.lock().hazards);
         hazards.extend(self.server.drives.as_ref().map(|drives| drives.hazard));
         if endpoint.as_ref().is_some_and(|endpoint| endpoint.is_from_variable) {
             hazards.insert(Hazard::EndpointInVariable);

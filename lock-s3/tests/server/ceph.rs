@@ -1,9 +1,9 @@
 //! Ceph lets several conditional writes succeed if the bucket has versioning. A relay makes MinIO look like Ceph.
 
-use lock_conformance::{Server, servers::Minio};
-use lock_core::ErrorKind;
+use lock_conformance::{Server, servers::Minio, support::held};
+use lock_core::{ErrorKind, backend::Backend};
 
-use crate::support::{assert_says, connect, editing_relay, refusal, stub_with_headers};
+use crate::support::{LONG, assert_says, claim, connect, editing_relay, refusal, stub_with_headers};
 
 /// Returns one URL whose answers name Ceph in `Server`, and one where a proxy has replaced that header.
 fn as_ceph(server: &Minio) -> [String; 2] {
@@ -40,11 +40,29 @@ async fn a_bucket_in_use_is_refused_while_it_has_versioning() {
     }
 }
 
-/// Ceph 20 does this once versioning is suspended, and Ceph 18 while it is enabled.
+/// Ceph 20 does this once versioning is suspended.
 #[tokio::test]
 async fn a_versioned_object_that_refuses_every_condition_gets_the_same_advice() {
-    let url = stub_with_headers("Server: Ceph Object Gateway\r\nx-amz-version-id: S6348", |request| {
+    let stuck = |request: &str| {
         if request.starts_with("get") { (200, "{}".into()) } else { refusal(412, "PreconditionFailed") }
-    });
+    };
+    let url = stub_with_headers("Server: Ceph Object Gateway\r\nx-amz-version-id: S6348", stuck);
     assert_says(&connect(&url).await.unwrap_err(), ErrorKind::Unsupported, "never had versioning");
+
+    let server = Minio::start().unwrap();
+    let released = claim("a", LONG);
+    let direct = connect(&server.url(None)).await.unwrap();
+    held(&direct, &released).await;
+    direct.release(&released).await.unwrap();
+    let only_the_lock =
+        editing_relay(server.wire().unwrap(), |request, answer| match request.split_once(' ') {
+            Some((_, rest)) if rest.contains("polylock-probe") || rest.starts_with("/minio") => answer,
+            Some(("GET", _)) => {
+                answer.replacen("Server: MinIO", "Server: Ceph Object Gateway\r\nx-amz-version-id: S6348", 1)
+            }
+            _ => answer.replacen("200 OK", "412 Precondition Failed", 1),
+        });
+    let backend = connect(&server.url(Some(only_the_lock))).await.unwrap();
+    let error = backend.acquire(&claim("a", LONG)).await.unwrap_err();
+    assert_says(&error, ErrorKind::Unsupported, "never had versioning");
 }
