@@ -169,6 +169,25 @@ pub(super) fn list(programs: &[Program], tests: Tests, backends: &[String]) -> R
     Ok(jobs)
 }
 
+/// Fails if an entry of [`DEMANDING`] matches no test, because renaming a test would silently end its reservation.
+pub(super) fn check_demanding(programs: &[Program]) -> Result {
+    let mut titles = Vec::new();
+    for program in programs.iter().filter(|program| !program.is_example) {
+        let prefixes = if program.is_conformance() {
+            program.servers()?.iter().map(|server| format!("conformance on {}", server.name)).collect()
+        } else {
+            vec![format!("{}/{}", program.package(), program.target)]
+        };
+        for name in names(&mut program.command())? {
+            titles.extend(prefixes.iter().map(|prefix| format!("{prefix} {name}")));
+        }
+    }
+    match DEMANDING.iter().find(|(part, _)| !titles.iter().any(|title| title.contains(part))) {
+        Some((part, _)) => Err(format!("no test matches {part:?} of DEMANDING in {}", file!()).into()),
+        None => Ok(()),
+    }
+}
+
 impl Job {
     fn single(title: String, command: Command) -> Self {
         Self { places: demand(&title).unwrap_or(1), title, command, is_suite: false, is_example: false }
@@ -286,6 +305,11 @@ mod tests {
         assert!(needs_conda_forge(&program("lock-cli", "cli"), "backends::kubernetes::a"));
         assert!(!needs_conda_forge(&program("lock-cli", "cli"), "backends::redis::a"));
         assert!(!needs_conda_forge(&program("lock-document", "conformance"), ""));
+    }
+
+    #[test]
+    fn a_demanding_entry_without_a_test_is_an_error() {
+        assert!(check_demanding(&[]).unwrap_err().to_string().contains(DEMANDING[0].0));
     }
 
     #[test]

@@ -57,8 +57,10 @@ fn rust(report: &mut Report, backends: &[String], places: &Places) {
     if let Some(programs) = report.step("build", |_| programs::build()) {
         let has_simulation = backends.is_empty() || backends.iter().any(|backend| backend == "memory");
         let simulation = has_simulation.then(|| thread::spawn(simulate::play_fixed_seeds));
-        report
-            .step("tests", |count| runner::run(job::list(&programs, Tests::Usual, backends)?, places, count));
+        report.step("tests", |count| {
+            job::check_demanding(&programs)?;
+            runner::run(job::list(&programs, Tests::Usual, backends)?, places, count)
+        });
         if backends.is_empty() {
             report.step("documentation tests", documentation);
         }
