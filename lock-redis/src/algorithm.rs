@@ -24,14 +24,13 @@ use lock_core::{
 use redis::Value;
 
 use crate::{
-    arguments::{label_tag, milliseconds},
-    batch::Action,
-    connections::route::Route,
-    error,
-    holder::Holder,
+    connection::{error, route::Route},
     keys::{Keys, owner_tag},
-    primary::Primary,
-    scripts::LuaScript,
+    requests::{Primary, batches::Action, holder::Holder},
+    scripts::{
+        LuaScript,
+        arguments::{label_tag, milliseconds},
+    },
 };
 
 /// How long the server keeps the queue entry of a polling claim.

@@ -7,8 +7,8 @@ use lock_core::{
 };
 use redis::cmd;
 
-use crate::connections::{
-    connection::Connection,
+use crate::connection::{
+    Connection,
     connector::Connector,
     settings::{Settings, query, replica},
 };

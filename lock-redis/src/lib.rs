@@ -32,30 +32,21 @@
 //! `lock-redis/README.md` and `docs/redis-topologies.md` describe the settings and permissions that you need.
 
 mod algorithm;
-mod arguments;
 mod backend;
-mod batch;
-mod connections;
-mod endpoint;
-mod error;
-mod failover_risks;
+mod connection;
 mod guarantees;
-mod holder;
-mod inspection;
 mod keys;
 mod options;
-mod primary;
-mod records;
-mod redirection;
+mod requests;
 mod scratch;
 mod scripts;
 mod server_info;
 mod topologies;
-mod unused_names;
+mod url;
 
 use lock_core::backend::{Driver, Url, connecting};
 
-use options::scheme::{Scheme, Topology};
+use url::scheme::{Scheme, Topology};
 
 pub use backend::RedisBackend;
 pub use options::{Protocol, RedisOptions, SentinelOptions};

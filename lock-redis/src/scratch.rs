@@ -9,10 +9,9 @@ use lock_core::{
 use crate::{
     RedisOptions,
     backend::Primaries,
-    connections::{connection::Connection, connector::Connector, settings::Settings},
+    connection::{Connection, connector::Connector, settings::Settings},
     guarantees::check_topology,
-    inspection::scan,
-    primary::Primary,
+    requests::{Primary, inspection::scan},
 };
 
 /// Chooses a [`Scratch`] namespace: a longer key prefix, which the ACL rules for the URL's prefix also cover.

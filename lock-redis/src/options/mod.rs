@@ -1,8 +1,7 @@
-mod other_clients;
-pub(crate) mod scheme;
+pub(crate) mod endpoint;
+mod from_url;
 mod sentinel;
 pub(crate) mod servers;
-mod url;
 
 use std::{fmt, path::Path, time::Duration};
 
@@ -12,8 +11,8 @@ use lock_core::{
 };
 
 pub use self::sentinel::SentinelOptions;
-use self::servers::Servers;
-use crate::{endpoint::Endpoint, keys::Prefix};
+use self::{endpoint::Endpoint, servers::Servers};
+use crate::keys::Prefix;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const KEEP_UNUSED: Duration = Duration::from_secs(30 * 24 * 60 * 60);

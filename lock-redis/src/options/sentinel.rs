@@ -5,7 +5,7 @@ use lock_core::{
     backend::{Address, Login, Password, TlsMode, Url},
 };
 
-use super::other_clients::take_once;
+use crate::url::take_once;
 
 const PORT: u16 = 26379;
 

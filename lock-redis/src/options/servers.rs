@@ -5,12 +5,11 @@ use lock_core::{
     backend::{Address, Authority, Url},
 };
 
-use super::{
-    SentinelOptions,
-    other_clients::take_once,
+use super::{SentinelOptions, endpoint::Endpoint};
+use crate::url::{
     scheme::{Topology, scheme},
+    take_once,
 };
-use crate::endpoint::Endpoint;
 
 const PORT: u16 = 6379;
 

@@ -1,12 +1,13 @@
+pub(crate) mod arguments;
+
 use std::{sync::Arc, time::Duration};
 
 use lock_core::{Result, backend::Moment};
 use redis::{Cmd, FromRedisValue, RedisResult, Script, ToRedisArgs, Value};
 
+use self::arguments::milliseconds;
 use crate::{
-    arguments::milliseconds,
-    connections::{request_ids, route::Route},
-    error,
+    connection::{error, request_ids, route::Route},
     keys::Keys,
 };
 

@@ -4,23 +4,23 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+mod algorithm;
 mod batches;
 mod cluster;
-mod connection;
+mod connections;
 mod cost;
 mod identity;
-mod operated;
+mod new_names;
 mod queue;
 mod quorum;
 mod quorum_distances;
-mod requests;
+mod restores;
 mod rotation;
 mod sentinel;
 mod server_info;
 mod shifting_proxy;
 mod state;
 mod support;
-mod unused_names;
 mod urls;
 
 mod full {

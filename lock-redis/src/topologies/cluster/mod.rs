@@ -6,11 +6,10 @@ use std::{future::Future, sync::Arc, time::Duration};
 use lock_core::{Error, ErrorKind, Name, Result, backend::Moment};
 use tokio::time::sleep;
 
+use self::{slot::slot, topology::Topology};
 use crate::{
-    connections::connector::Connector,
-    primary::Primary,
-    redirection::Redirection,
-    topologies::cluster::{slot::slot, topology::Topology},
+    connection::{connector::Connector, redirection::Redirection},
+    requests::Primary,
 };
 
 /// How many redirections a request follows before it starts to pause between attempts.

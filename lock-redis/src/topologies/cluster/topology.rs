@@ -8,13 +8,13 @@ use lock_core::{
 use tokio::{runtime::Handle, time::sleep};
 
 use crate::{
-    connections::{
+    connection::{
         connector::Connector,
+        error,
         slot_map::{KnownCluster, SlotMap},
     },
-    endpoint::Endpoint,
-    error,
-    primary::Primary,
+    options::endpoint::Endpoint,
+    requests::Primary,
     topologies::cluster::slot::SLOTS,
 };
 

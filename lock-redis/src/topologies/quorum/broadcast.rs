@@ -17,7 +17,7 @@ use lock_core::{
 };
 
 use super::{RedisQuorum, member::Member};
-use crate::error::is_passing_refusal;
+use crate::connection::error::is_passing_refusal;
 
 /// The minimum time for which we wait for the remaining servers after a majority has answered.
 pub(super) const TIME_FOR_OTHERS: Duration = Duration::from_millis(5);

@@ -16,13 +16,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::QuorumOptions;
 use crate::{
-    arguments::{label_tag, milliseconds},
-    connections::{connector::Connector, route::Route, server_process::ServerProcess},
-    error,
-    holder::Holder,
+    connection::{connector::Connector, error, route::Route, server_process::ServerProcess},
     keys::{Prefix, owner_tag},
-    primary::Primary,
-    scripts::LuaScript,
+    requests::{Primary, holder::Holder},
+    scripts::{
+        LuaScript,
+        arguments::{label_tag, milliseconds},
+    },
 };
 
 /// How long a server has to answer a release that it has missed, and the pause before the next attempt.

@@ -1,3 +1,8 @@
+pub(crate) mod batches;
+pub(crate) mod holder;
+pub(crate) mod inspection;
+mod records;
+
 use std::sync::Arc;
 
 use lock_core::{
@@ -7,10 +12,10 @@ use lock_core::{
     state::{LockStatus, Record},
 };
 
+use self::batches::Batcher;
 use crate::{
-    batch::Batcher,
-    connections::{connection_manager::ConnectionManager, connector::Connector, route::Route},
-    guarantees, inspection, records,
+    connection::{connector::Connector, manager::ConnectionManager, route::Route},
+    guarantees,
     scripts::Scripts,
     server_info,
 };

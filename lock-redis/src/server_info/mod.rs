@@ -1,5 +1,8 @@
 //! Inspects a server for `polylock check`: its version, the permissions that the user lacks, and risky settings.
 
+pub(crate) mod risks;
+mod unused_names;
+
 use futures_util::future::{join, join_all};
 use lock_core::{
     Error, ErrorKind, Name, Result,
@@ -7,13 +10,11 @@ use lock_core::{
 };
 use redis::{Cmd, RedisError, Value, cmd};
 
-use crate::{
-    connections::{
-        connection::Connection,
-        connector::Connector,
-        settings::{self, Settings},
-    },
-    error, failover_risks, unused_names,
+use crate::connection::{
+    Connection,
+    connector::Connector,
+    error,
+    settings::{self, Settings},
 };
 
 /// The major and the minor number of the oldest supported version.
@@ -78,7 +79,7 @@ pub(crate) async fn read(connection: &Connection, connector: &Connector) -> Resu
     let mut info = ServerInfo::new(version, Some(connector.options().login.tls_mode()));
     info.findings = missing_permissions(connection, connector).await?;
     info.findings.extend(risky_settings(connection, connector, &settings).await?);
-    info.findings.extend(failover_risks::read(connection, connector, &settings).await?);
+    info.findings.extend(risks::read(connection, connector, &settings).await?);
     if let Some(keys) = keys_in_database(connector, &settings) {
         info.findings.extend(unused_names::finding(connection, connector, &settings, keys).await?);
     }

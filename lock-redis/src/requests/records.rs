@@ -8,9 +8,9 @@ use lock_core::{
     state::{Record, RecordVersion},
 };
 
+use super::inspection;
 use crate::{
-    connections::route::Route,
-    error, inspection,
+    connection::{error, route::Route},
     keys::{Keys, Prefix},
     scripts::LuaScript,
 };

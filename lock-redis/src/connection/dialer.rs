@@ -23,7 +23,7 @@ use super::{
     socket::{self, Socket},
     tls_probe,
 };
-use crate::{endpoint::Endpoint, options::servers::Servers};
+use crate::options::{endpoint::Endpoint, servers::Servers};
 
 /// If the first connection takes longer than this, we start to probe for a TLS mismatch.
 const PROBE_AFTER: Duration = Duration::from_millis(500);

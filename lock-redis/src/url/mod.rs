@@ -1,11 +1,13 @@
 //! Reads the URL options of other Redis clients: redis-py, Celery, Django, ioredis, go-redis and redis-rs.
 
+pub(crate) mod scheme;
+
 use lock_core::{
     Result,
     backend::{Authority, Login, TlsMode, TlsSpelling, Url},
 };
 
-use super::scheme::{Scheme, Topology};
+use self::scheme::{Scheme, Topology};
 
 /// Options for pools, retries and text encodings. Ignoring them is safe, because they do not affect security.
 const IGNORED: &[&str] = &[

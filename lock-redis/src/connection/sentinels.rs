@@ -14,18 +14,15 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
-    SentinelOptions,
-    connections::{
-        connection::Connection,
-        dialer::Dialer,
-        handshake::{self, Secrets},
-        responsiveness::IDLE_AFTER,
-        socket::Socket,
-    },
-    endpoint::Endpoint,
+use super::{
+    Connection,
+    dialer::Dialer,
     error,
+    handshake::{self, Secrets},
+    responsiveness::IDLE_AFTER,
+    socket::Socket,
 };
+use crate::{SentinelOptions, options::endpoint::Endpoint};
 
 /// The channel on which a sentinel announces that another server is the primary.
 const SWITCHES: &str = "+switch-master";

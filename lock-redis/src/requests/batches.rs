@@ -10,11 +10,12 @@ use lock_core::{
 use redis::{RedisError, Value};
 
 use crate::{
-    arguments::{label_tag, milliseconds},
-    connections::{connection_manager::ConnectionManager, route::Route, settings::Settings},
-    error,
+    connection::{error, manager::ConnectionManager, route::Route, settings::Settings},
     keys::{Prefix, owner_tag},
-    scripts::Scripts,
+    scripts::{
+        Scripts,
+        arguments::{label_tag, milliseconds},
+    },
 };
 
 /// The maximum number of claims in one script. A script blocks all other clients of the server, and larger batches

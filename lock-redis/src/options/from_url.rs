@@ -6,10 +6,10 @@ use lock_core::{
     backend::{Authority, Login, TlsMode, Url},
 };
 
-use super::{
-    CONNECT_TIMEOUT, Protocol, RedisOptions, other_clients,
+use super::{CONNECT_TIMEOUT, Protocol, RedisOptions, servers::Servers};
+use crate::url::{
+    self,
     scheme::{Scheme, Topology},
-    servers::Servers,
 };
 
 impl RedisOptions {
@@ -38,8 +38,7 @@ impl RedisOptions {
     pub(crate) fn from_authority(mut url: Url, mut authority: Authority) -> Result<Self> {
         let scheme = Scheme::of(&url);
         let user_may_be_password = authority.user.is_some() && scheme.topology != Topology::Unix;
-        let login =
-            other_clients::take_login(Login::new(CONNECT_TIMEOUT), &mut url, &mut authority, &scheme)?;
+        let login = url::take_login(Login::new(CONNECT_TIMEOUT), &mut url, &mut authority, &scheme)?;
         let tls = login.tls_mode() != TlsMode::Off;
         let (servers, database) = Servers::from_url(&mut url, &authority, scheme.topology, tls)?;
         let mut options = Self { login, user_may_be_password, ..Self::at(servers) }.database(database);

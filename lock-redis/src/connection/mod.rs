@@ -1,4 +1,22 @@
-pub(super) mod replicas;
+//! Connections to one server: how they are opened, kept and replaced, and the errors that arrive on them.
+
+pub(crate) mod connector;
+mod dialer;
+pub(crate) mod error;
+mod handshake;
+pub(crate) mod manager;
+mod notifications;
+pub(crate) mod redirection;
+mod replicas;
+pub(crate) mod request_ids;
+mod responsiveness;
+pub(crate) mod route;
+mod sentinels;
+pub(crate) mod server_process;
+pub(crate) mod settings;
+pub(crate) mod slot_map;
+mod socket;
+mod tls_probe;
 
 use std::{collections::HashSet, future::Future, sync::Arc};
 
@@ -15,14 +33,14 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::replicas::Replicas;
-use super::{
+use self::{
     notifications::{Subscription, Subscriptions},
-    request_ids::{self, RequestIds},
+    replicas::Replicas,
+    request_ids::RequestIds,
     responsiveness::Responsiveness,
     server_process::ServerProcess,
 };
-use crate::{endpoint::Endpoint, error};
+use crate::options::endpoint::Endpoint;
 
 /// One connection to the server, from the handshake until it is closed. It never reconnects.
 ///

@@ -7,7 +7,7 @@ use lock_core::{
 };
 use tokio::{runtime::Handle, time::timeout};
 
-use crate::connections::{connection::Connection, connector::Connector, responsiveness::UNRESPONSIVE_AFTER};
+use super::{Connection, connector::Connector, responsiveness::UNRESPONSIVE_AFTER};
 
 /// Manages one connection to the server. The connection is opened on first use, and replaced when it is lost or
 /// unresponsive.

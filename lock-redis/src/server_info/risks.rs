@@ -6,8 +6,8 @@ use futures_util::future::join3;
 use lock_core::{Result, backend::Finding};
 use redis::cmd;
 
-use crate::connections::{
-    connection::Connection,
+use crate::connection::{
+    Connection,
     connector::Connector,
     settings::{Settings, query, setting},
 };

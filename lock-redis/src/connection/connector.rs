@@ -16,20 +16,21 @@ use lock_core::{
 use redis::{PushInfo, PushKind, aio::MultiplexedConnection};
 
 use super::{
-    connection::{Connection, replicas::Replicas},
+    Connection,
     dialer::Dialer,
+    error,
     handshake::{self, Driver, Secrets, UnusedPassword},
     notifications::Subscriptions,
+    replicas::Replicas,
     sentinels::{Listeners, Sentinels},
     settings,
     slot_map::KnownCluster,
 };
 use crate::{
     Protocol, RedisOptions,
-    endpoint::Endpoint,
-    error,
     keys::Prefix,
-    options::{scheme::scheme, servers::Servers},
+    options::{endpoint::Endpoint, servers::Servers},
+    url::scheme::scheme,
 };
 
 /// Finds the server to use, and opens connections to it: socket, TLS and handshake.

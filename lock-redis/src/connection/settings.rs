@@ -6,8 +6,7 @@ use futures_util::future::{join, join3, join4};
 use lock_core::{Error, ErrorKind, Result, backend::Moment};
 use redis::{Cmd, Value, cmd};
 
-use super::{connection::Connection, server_process::ServerProcess};
-use crate::error;
+use super::{Connection, error, server_process::ServerProcess};
 
 /// The answers to `HELLO` and `INFO`, and the settings on which guarantees depend.
 pub(crate) struct Settings {

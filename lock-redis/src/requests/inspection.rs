@@ -13,8 +13,7 @@ use lock_core::{
 use redis::cmd;
 
 use crate::{
-    connections::{connection::Connection, route::Route},
-    error,
+    connection::{Connection, error, route::Route},
     keys::{Keys, Prefix},
     scripts::{LuaScript, NO_ARGUMENTS},
 };

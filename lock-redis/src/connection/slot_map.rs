@@ -8,8 +8,8 @@ use lock_core::{
 };
 use redis::{Value, cmd};
 
-use super::connection::Connection;
-use crate::{endpoint::Endpoint, error, redirection::node};
+use super::{Connection, error, redirection::node};
+use crate::options::endpoint::Endpoint;
 
 /// The answer to `CLUSTER SLOTS`.
 pub(crate) struct SlotMap(pub(crate) Vec<SlotRange>);

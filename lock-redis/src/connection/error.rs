@@ -3,7 +3,8 @@ use std::io;
 use lock_core::{__private::is_worth_retrying, Error, ErrorKind};
 use redis::RedisError;
 
-use crate::{endpoint::Endpoint, redirection::Redirection};
+use super::redirection::Redirection;
+use crate::options::endpoint::Endpoint;
 
 /// Messages that report a missing permission without the code `NOPERM`. They come from scripts, whose wording changed
 /// after Redis 7.0, and from `SELECT`, whose error code the `redis` crate drops.

@@ -11,8 +11,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::Connection;
-use crate::{connections::request_ids, error, keys::owner_tag};
+use super::{Connection, error, request_ids};
+use crate::keys::owner_tag;
 
 /// How long the server waits for its replicas. This is shorter than the default request timeout, so that the caller
 /// gets an error about the replicas instead of a generic timeout.
@@ -22,7 +22,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 const LARGEST_BATCH: usize = 1000;
 
 /// A script that rewrites a lock's expiry, so that `WAIT` has a write to wait for.
-const CONFIRM: &str = include_str!("../../scripts/confirm.lua");
+const CONFIRM: &str = include_str!("../scripts/confirm.lua");
 
 /// Confirms that replicas have received a grant, a renewal or a record.
 ///
@@ -62,7 +62,7 @@ impl Replicas {
     }
 
     /// Waits until enough replicas know that this owner holds the lock with this key. `asking` comes from the request's
-    /// [`Route`](crate::connections::route::Route).
+    /// [`Route`](crate::connection::route::Route).
     pub(crate) async fn confirm(&self, owner: Owner, lock: &str, asking: bool) -> Result<()> {
         let (answer, answered) = oneshot::channel();
         let id = self.connection.next_request_id();

@@ -9,8 +9,7 @@ use redis::{
     cmd,
 };
 
-use super::socket::Socket;
-use crate::error;
+use super::{error, socket::Socket};
 
 /// The future that reads and writes a connection's socket.
 pub(crate) type Driver = BoxFuture<'static, ()>;

@@ -6,7 +6,8 @@ use lock_core::{
 };
 use redis::{Cmd, RedisResult, Value, pipe};
 
-use crate::{connections::connection::Connection, keys::Keys};
+use super::Connection;
+use crate::keys::Keys;
 
 /// A connection to the server that stores a lock's keys.
 pub(crate) struct Route {

@@ -3,8 +3,8 @@
 use lock_core::{Result, backend::Finding};
 use redis::cmd;
 
-use crate::connections::{
-    connection::Connection,
+use crate::connection::{
+    Connection,
     connector::Connector,
     settings::{Settings, query},
 };
