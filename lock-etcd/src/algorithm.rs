@@ -23,24 +23,26 @@ use lock_core::{
 use tokio::try_join;
 
 use crate::{
-    backend::{EtcdBackend, position::QueuePosition},
-    batch::Write,
-    claims::ClaimState,
-    error::{self, Failure, Outcome},
+    connection::error::{self, Failure, Outcome},
     keys::Keys,
     lease::Lease,
-    notifications::notification,
     queue::{self, Enqueued, has_uncontended, is_empty, newest_two, own_and_holder, put},
-    renewal_batch::{Holder, Renewed},
+    requests::Requests,
+    requests::{
+        batches::Write,
+        claims::ClaimState,
+        notifications::{notification, watched_queues::Subscription},
+        position::QueuePosition,
+        renewals::{Holder, Renewed},
+    },
     stored_claim::StoredClaim,
-    watched_queues::Subscription,
 };
 
-impl EtcdBackend {
+impl Requests {
     /// Adds the claim to the queue, and grants the lock if no older key conflicts with the claim.
     ///
     /// If the lock is busy, a claim that wants to wait watches the queue, and any other claim leaves the queue.
-    pub(crate) async fn acquire_claim(&self, claim: &Claim) -> Result<Attempt> {
+    pub(crate) async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         self.batches().in_order(claim).await;
         let keys = &self.keys(claim);
         // Subscribe first if the queue is already watched. A subscription that exists before the claim's key is created
@@ -128,11 +130,11 @@ impl EtcdBackend {
         let state = match self.claims.get(claim) {
             // An earlier request to create the key was not answered. Renew the same lease and repeat that request,
             // which is safe.
-            Some(state) => match self.requests().keep_alive(state.lease).await? {
+            Some(state) => match self.rpc().keep_alive(state.lease).await? {
                 Some(lease) => ClaimState { in_doubt: true, ..ClaimState::new(lease) },
                 None => return Ok(self.forget_expired(claim)),
             },
-            None => ClaimState::new(self.leases.take(self.requests(), claim.lease).await?),
+            None => ClaimState::new(self.leases.take(self.rpc(), claim.lease).await?),
         };
         // Record the claim before creating its key, so that a release finds the claim even if this future is dropped.
         self.claims.set(claim, state);
@@ -199,7 +201,7 @@ impl EtcdBackend {
         is_watched: bool,
     ) -> Result<Enqueued, Failure> {
         let value = || StoredClaim::new(claim, lease).to_string();
-        let send = async |request| queue::enqueued(keys, &self.requests().txn(request).await?);
+        let send = async |request| queue::enqueued(keys, &self.rpc().txn(request).await?);
         let is_part = claim.shares != Shares::ALL;
         // A new claim joins a watched queue directly, because checking whether the queue is empty would make etcd scan
         // the deleted keys of all earlier waiters.
@@ -225,7 +227,7 @@ impl EtcdBackend {
         }
         // This shared claim does not want to wait, so create its key only if enough shares are free.
         loop {
-            let present = self.requests().get(&keys.queue, queue::all()).await?;
+            let present = self.rpc().get(&keys.queue, queue::all()).await?;
             let Some(request) = queue::enqueue_if_it_fits(keys, value(), lease, &present)? else {
                 return Ok(Enqueued::Taken(None));
             };
@@ -238,7 +240,7 @@ impl EtcdBackend {
     }
 
     /// Keeps the lease alive, and confirms that the claim's key still holds the lock.
-    pub(crate) async fn renew_claim(&self, claim: &Claim) -> Result<Renewal> {
+    pub(crate) async fn renew(&self, claim: &Claim) -> Result<Renewal> {
         let keys = self.keys(claim);
         let known = self.claims.get(claim).filter(|state| state.created.is_some());
         let (kept, oldest) = self.keep_alive_and_read(claim, &keys, known).await?;
@@ -276,7 +278,7 @@ impl EtcdBackend {
         known: Option<ClaimState>,
     ) -> Result<(Option<Lease>, GetResponse)> {
         let Some(ClaimState { lease, created: Some(created), is_uncontended, is_held, .. }) = known else {
-            return Ok((None, self.requests().get(&keys.queue, queue::holders(claim.shares)).await?));
+            return Ok((None, self.rpc().get(&keys.queue, queue::holders(claim.shares)).await?));
         };
         // Once a claim has been granted, it holds the lock for as long as its key exists. There is then no need to read
         // the other keys, of which there may be thousands.
@@ -294,16 +296,15 @@ impl EtcdBackend {
                 Batched::Alone(turn) => _turn = Some(turn),
             }
         }
-        let requests = self.requests();
+        let rpc = self.rpc();
         // Boxing this future saves memory in the renewals that are waiting for a batch.
-        let alone = Box::pin(async {
-            try_join!(requests.keep_claim_alive(lease, created), requests.get(from, options))
-        });
+        let alone =
+            Box::pin(async { try_join!(rpc.keep_claim_alive(lease, created), rpc.get(from, options)) });
         Ok(alone.await?)
     }
 
     /// Deletes the claim's key. The next waiter sees the deletion through its watch.
-    pub(crate) async fn release_claim(&self, claim: &Claim) -> Result<Release> {
+    pub(crate) async fn release(&self, claim: &Claim) -> Result<Release> {
         self.batches().in_order(claim).await;
         let existed = self.delete(claim, &self.keys(claim)).await?;
         Ok(if existed { Release::Removed } else { Release::Absent })
@@ -323,9 +324,9 @@ impl EtcdBackend {
         let options =
             if state.is_some() { DeleteOptions::new() } else { DeleteOptions::new().with_prev_key() };
         let answer = if state.is_some_and(|state| state.created.is_some() && !state.is_uncontended) {
-            self.requests().delete(&keys.own, &options).await?
+            self.rpc().delete(&keys.own, &options).await?
         } else {
-            match self.requests().txn(dequeue(keys, &options)).await?.op_responses().pop() {
+            match self.rpc().txn(dequeue(keys, &options)).await?.op_responses().pop() {
                 Some(TxnOpResponse::Delete(answer)) => answer,
                 _ => return Err(error::unexpected_answer()),
             }

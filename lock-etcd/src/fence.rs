@@ -2,7 +2,7 @@ use async_trait::async_trait;
 use etcd_client::{Client, Compare, CompareOp, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use lock_core::{Error, ErrorKind, Guard, Result};
 
-use crate::{EtcdOptions, error, queue, stored_claim::StoredClaim};
+use crate::{EtcdOptions, connection::error, queue, stored_claim::StoredClaim};
 
 /// Makes your own etcd transactions conditional on holding a lock, like `Mutex.IsOwner` in etcd's Go client.
 ///

@@ -6,13 +6,13 @@ use lock_core::backend::{Moment, lease_in};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) id: i64,
-    /// The requested duration in seconds, by which the [pool](crate::lease_pool) looks up leases.
+    /// The requested duration in seconds, by which the [pool](crate::requests::lease_pool) looks up leases.
     pub(crate) requested: i64,
     /// The length in seconds that the server granted, which may be longer.
     pub(crate) granted: i64,
     /// The start of the lease, measured just before the last successful grant or renewal was sent.
     pub(crate) since: Moment,
-    /// Whether the lease is reused and has yet to be checked for [restored keys](crate::restored_keys) of earlier
+    /// Whether the lease is reused and has yet to be checked for [restored keys](crate::connection::restored_keys) of earlier
     /// claims.
     pub(crate) needs_check: bool,
 }

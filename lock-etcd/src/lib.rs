@@ -26,34 +26,17 @@ mod algorithm;
 mod backend;
 mod fence;
 mod options;
+mod requests;
 mod scratch;
+mod server_info;
+mod url;
 
-mod batch;
-mod claims;
-mod client;
 mod connection;
-mod connection_manager;
-mod connector;
-mod endpoints;
-mod error;
 mod guarantees;
-mod keep_alive;
 mod keys;
 mod lease;
-mod lease_pool;
-mod notifications;
-mod pending_request;
 mod queue;
-mod queue_view;
-mod read_budget;
-mod renewal_batch;
-mod requests;
-mod restored_keys;
 mod stored_claim;
-mod txn_limit;
-mod version;
-mod watch_stream;
-mod watched_queues;
 
 use lock_core::backend::{Driver, connecting};
 

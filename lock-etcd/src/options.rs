@@ -1,16 +1,14 @@
 use std::{path::Path, time::Duration};
 
 use lock_core::{
-    __private::{Credentials, Redaction, resolve},
+    __private::{Credentials, Redaction},
     Error, Result,
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
 
 use crate::{
-    client,
-    endpoints::{self, Schemes},
-    error,
     keys::Prefix,
+    url::{self, Schemes},
 };
 
 const PORT: u16 = 2379;
@@ -61,7 +59,7 @@ impl EtcdOptions {
                 "invalid etcd members: expected `host`, `host:port` or `[IPv6]:port` for each",
             )
         })?;
-        let has_tls = schemes.has_tls().ok_or_else(|| Error::invalid_input(endpoints::MIXED))?;
+        let has_tls = schemes.has_tls().ok_or_else(|| Error::invalid_input(url::MIXED))?;
         let options = Self { members, login: Login::new(CONNECT_TIMEOUT), prefix: Prefix::default() };
         Ok(if has_tls { options.tls() } else { options })
     }
@@ -81,7 +79,7 @@ impl EtcdOptions {
     }
 
     fn read_url(url: Url) -> Result<Self> {
-        let mut url = endpoints::normalize(url)?;
+        let mut url = url::normalize(url)?;
         let authority = url.authority()?;
         let members = Address::parse_list(&authority.servers, PORT).ok_or_else(|| {
             url.invalid("members must be `host`, `host:port` or `[IPv6]:port`, separated by commas")
@@ -175,29 +173,6 @@ impl EtcdOptions {
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.login.connect_timeout = timeout;
         self
-    }
-
-    /// Connects an `etcd_client` client to the first member, with the backend's login and TLS settings. The benchmarks
-    /// use this client.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a file cannot be read, or if connecting or logging in fails.
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future closes the connection.
-    #[doc(hidden)]
-    pub async fn driver_client(&self) -> Result<etcd_client::Client> {
-        let (member, tls) = (&self.members[0], client::Certificates::new(&self.login).current().await?);
-        let mut client = client::open(member, &resolve(member, &self.login).await?, tls, &self.login).await?;
-        if let (Some(user), password) = self.credentials().current().await? {
-            match client.driver.update_user(Some((user, password.unwrap_or_default()))).await {
-                Err(failed) if error::is_login_disabled(&failed) => {}
-                answer => answer.map_err(|failed| error::from_driver("the login", &failed))?,
-            }
-        }
-        Ok(client.driver)
     }
 
     /// Returns a `Credentials` value, which provides the current user and password for each new connection.

@@ -12,7 +12,7 @@ use etcd_client::{
 use lock_core::backend::Shares;
 
 use crate::{
-    error::{self, Failure},
+    connection::error::{self, Failure},
     keys::{self, Keys},
     lease::Lease,
     stored_claim::StoredClaim,

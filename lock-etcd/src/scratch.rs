@@ -7,7 +7,11 @@ use lock_core::{
     backend::{Backend, Namespace, Scratch, locks_examined},
 };
 
-use crate::{EtcdBackend, EtcdOptions, error::Failure, keys::SCRATCH, requests::Requests};
+use crate::{
+    EtcdBackend, EtcdOptions,
+    connection::{error::Failure, rpc::Rpc},
+    keys::SCRATCH,
+};
 
 /// How many keys to read at once. A page of the largest records must stay below gRPC's limit of 4 MiB.
 const PAGE: i64 = 500;
@@ -43,7 +47,7 @@ impl Namespace for KeyRange {
     async fn remove(&self) -> Result<Option<String>> {
         let connected = EtcdBackend::connect(self.options.clone()).await;
         let backend = connected.map_err(|error| self.options.login.redact(error))?;
-        let deleted = self.delete(backend.requests()).await;
+        let deleted = self.delete(backend.requests.rpc()).await;
         backend.close().await;
         deleted?;
         Ok(None)
@@ -52,24 +56,24 @@ impl Namespace for KeyRange {
 
 impl KeyRange {
     /// Deletes the keys and revokes their leases, because the lease of a record would stay for 100 days.
-    async fn delete(&self, requests: &Requests) -> Result<(), Failure> {
+    async fn delete(&self, rpc: &Rpc) -> Result<(), Failure> {
         let (mut from, end) = self.options.prefix.range("");
         let mut leases = BTreeSet::new();
         loop {
             // With `keys_only`, etcd 3.7 would leave out the leases.
             let options = GetOptions::new().with_range(&*end).with_limit(PAGE);
-            let page = requests.get(&from, options).await?;
+            let page = rpc.get(&from, options).await?;
             locks_examined(page.kvs().len());
             leases.extend(page.kvs().iter().map(KeyValue::lease));
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { break };
             from = [last.key(), b"\0"].concat();
         }
-        requests.delete(&self.prefix, &DeleteOptions::new().with_prefix()).await?;
+        rpc.delete(&self.prefix, &DeleteOptions::new().with_prefix()).await?;
         for lease in leases {
             // Revoke only leases without keys. Any remaining key is outside the namespace, and would be deleted with
             // its lease.
-            if lease != 0 && requests.attached_keys(lease).await?.is_empty() {
-                requests.revoke(lease).await?;
+            if lease != 0 && rpc.attached_keys(lease).await?.is_empty() {
+                rpc.revoke(lease).await?;
             }
             locks_examined(0);
         }

@@ -3,16 +3,16 @@
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp};
 use lock_core::backend::Claim;
 
-use super::EtcdBackend;
-use crate::{error::Failure, keys::Keys, queue};
+use super::Requests;
+use crate::{connection::error::Failure, keys::Keys, queue};
 
-impl EtcdBackend {
+impl Requests {
     /// Forgets a claim whose key is gone, and recycles or revokes its lease. Returns `false` if the claim is unknown.
     pub(crate) async fn end_lease(&self, claim: &Claim, had_key: bool) -> Result<bool, Failure> {
         let Some(state) = self.claims.get(claim) else { return Ok(false) };
         if state.in_doubt || state.created.is_none() {
             // A request to create the key may still be in flight. Revoking the lease makes that request fail.
-            self.requests().revoke(state.lease.id).await?;
+            self.rpc().revoke(state.lease.id).await?;
         } else if had_key {
             self.leases.put(state.lease);
         } else {
@@ -24,11 +24,11 @@ impl EtcdBackend {
 
     /// Deletes the uncontended key if it belongs to the claim but somebody has overwritten the owner in its value.
     pub(crate) async fn delete_overwritten(&self, keys: &Keys) -> Result<bool, Failure> {
-        let answer = self.requests().get(&keys.uncontended, GetOptions::new()).await?;
+        let answer = self.rpc().get(&keys.uncontended, GetOptions::new()).await?;
         let Some(own) = queue::own(keys, &answer) else { return Ok(false) };
         let request = Txn::new()
             .when([Compare::create_revision(own.key(), CompareOp::Equal, own.create_revision())])
             .and_then([TxnOp::delete(own.key(), None)]);
-        Ok(self.requests().txn(request).await?.succeeded())
+        Ok(self.rpc().txn(request).await?.succeeded())
     }
 }

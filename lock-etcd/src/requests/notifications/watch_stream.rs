@@ -10,14 +10,18 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use crate::{
-    error::{self, Failure},
-    pending_request::PendingRequest,
-    queue,
+use super::{
     queue_view::QueueView,
     read_budget::ReadBudget,
-    requests::Requests,
     watched_queues::{Subscription, WatchedQueues},
+};
+use crate::{
+    connection::{
+        error::{self, Failure},
+        pending_request::PendingRequest,
+        rpc::Rpc,
+    },
+    queue,
 };
 
 /// How often to end the watches on unused queues. A sweep ends a watch only if the queue also had no subscribers at the
@@ -42,11 +46,7 @@ pub(crate) struct WatchRequest {
 }
 
 /// Runs all watches on one stream, which is opened on demand and reopened after a failure.
-pub(crate) async fn run(
-    requests: Requests,
-    watched: WatchedQueues,
-    mut to_watch: mpsc::UnboundedReceiver<Command>,
-) {
+pub(crate) async fn run(rpc: Rpc, watched: WatchedQueues, mut to_watch: mpsc::UnboundedReceiver<Command>) {
     let mut refused_until: Option<Instant> = None;
     let mut was_refused = false;
     // Once the backend is dropped, requests that are left in the channel must not open a connection.
@@ -57,8 +57,8 @@ pub(crate) async fn run(
         if refused_until.is_some_and(|until| Instant::now() < until) {
             continue;
         }
-        let mut connection_changes = requests.connections.changes();
-        let mut stream = WatchStream::new(requests.clone(), watched.clone());
+        let mut connection_changes = rpc.connections.changes();
+        let mut stream = WatchStream::new(rpc.clone(), watched.clone());
         let end = tokio::select! {
             end = stream.run(first, &mut to_watch) => end,
             // When the connection is replaced, reopen the stream too, because the old connection may hang.
@@ -90,7 +90,7 @@ enum StreamEnd {
 
 /// One stream, and the watches on it.
 struct WatchStream {
-    requests: Requests,
+    rpc: Rpc,
     watched: WatchedQueues,
     /// The watches whose queues have not been read yet, by watch ID.
     pending: HashMap<i64, PendingWatch>,
@@ -114,9 +114,9 @@ struct PendingWatch {
 }
 
 impl WatchStream {
-    fn new(requests: Requests, watched: WatchedQueues) -> Self {
+    fn new(rpc: Rpc, watched: WatchedQueues) -> Self {
         Self {
-            requests,
+            rpc,
             watched,
             pending: HashMap::new(),
             queues: HashMap::new(),
@@ -132,7 +132,7 @@ impl WatchStream {
         first: WatchRequest,
         to_watch: &mut mpsc::UnboundedReceiver<Command>,
     ) -> StreamEnd {
-        let connections = self.requests.connections.clone();
+        let connections = self.rpc.connections.clone();
         let Ok(connection) = connections.connection().await else { return StreamEnd::Broken };
         let pending = PendingRequest::new(&connections, &connection);
         let opened = connection.watch.clone().watch(&*first.queue, Some(self.next_options())).await;
@@ -248,8 +248,8 @@ impl WatchStream {
             pending.events.extend_from_slice(response.events());
             if response.created() {
                 self.was_accepted = true;
-                let (requests, queue) = (self.requests.clone(), pending.queue.clone());
-                self.reads.spawn(async move { (id, requests.get(&queue, queue::all()).await) });
+                let (rpc, queue) = (self.rpc.clone(), pending.queue.clone());
+                self.reads.spawn(async move { (id, rpc.get(&queue, queue::all()).await) });
             }
         } else if let Some(queue) = self.queues.get(&id) {
             self.watched.apply(queue, response.events());

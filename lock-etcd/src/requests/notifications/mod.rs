@@ -1,26 +1,31 @@
+pub(crate) mod queue_view;
+mod read_budget;
+mod watch_stream;
+pub(crate) mod watched_queues;
+
 use lock_core::backend::{Notification, round_trip_done};
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
-use crate::{
-    error::Failure,
-    keys::Keys,
-    pending_request::PendingRequest,
+use self::{
     queue_view::Position,
-    requests::Requests,
-    watch_stream::{self, Command, WatchRequest},
+    watch_stream::{Command, WatchRequest},
     watched_queues::{Subscription, WatchedQueues},
+};
+use crate::{
+    connection::{error::Failure, pending_request::PendingRequest, rpc::Rpc},
+    keys::Keys,
 };
 
 /// Subscribes to the queues of locks.
 ///
 /// A watch starts when a claim joins the queue, and ends a few seconds after this process last competed for the lock.
 /// The watch covers all keys of the queue, so a hand-over needs neither a new watch nor a read. In a long queue, only
-/// the claims near the front use such a watch; see `backend/long_queue.rs`.
+/// the claims near the front use such a watch; see `requests/long_queue.rs`.
 pub(crate) struct Subscriptions {
     /// Sends requests on the watches' connection. Waiters renew their leases here too, so that a hung connection is
     /// detected and the watches move to a new connection.
-    pub(crate) requests: Requests,
+    pub(crate) rpc: Rpc,
     watched: WatchedQueues,
     to_watch: mpsc::UnboundedSender<Command>,
 }
@@ -30,11 +35,11 @@ impl Subscriptions {
     ///
     /// The task runs on the current runtime, like the waiters. On another thread, each change to a queue would wake two
     /// threads in every waiting process.
-    pub(crate) fn new(requests: Requests) -> Self {
+    pub(crate) fn new(rpc: Rpc) -> Self {
         let (to_watch, received) = mpsc::unbounded_channel();
         let watched = WatchedQueues::default();
-        tokio::spawn(watch_stream::run(requests.clone(), watched.clone(), received));
-        Self { requests, watched, to_watch }
+        tokio::spawn(watch_stream::run(rpc.clone(), watched.clone(), received));
+        Self { rpc, watched, to_watch }
     }
 
     /// Subscribes to a queue that is watched already.
@@ -44,8 +49,8 @@ impl Subscriptions {
 
     /// Subscribes to a queue. Returns `None` if the server refuses the watch, or the stream breaks.
     pub(crate) async fn subscribe(&self, queue: &str) -> Result<Option<Subscription>, Failure> {
-        let connection = self.requests.connections.connection().await?;
-        let pending = PendingRequest::new(&self.requests.connections, &connection);
+        let connection = self.rpc.connections.connection().await?;
+        let pending = PendingRequest::new(&self.rpc.connections, &connection);
         let subscription = self.request_watch(queue).await.ok();
         if subscription.is_some() {
             pending.answered();
@@ -71,8 +76,8 @@ impl Subscriptions {
         key: &str,
         created: i64,
     ) -> Result<bool, Failure> {
-        let connection = self.requests.connections.connection().await?;
-        let pending = PendingRequest::new(&self.requests.connections, &connection);
+        let connection = self.rpc.connections.connection().await?;
+        let pending = PendingRequest::new(&self.rpc.connections, &connection);
         let reported = subscription.wait_for(|view| view.position(key, created) != Position::Unknown).await;
         let is_reported = reported.is_ok();
         if is_reported {
@@ -84,7 +89,7 @@ impl Subscriptions {
     /// Replaces the connection of all watches, after a watch has turned out to disagree with the server.
     pub(crate) fn reconnect(&self) {
         debug!("an etcd watch reported a change too late; reconnecting");
-        self.requests.connections.discard_current();
+        self.rpc.connections.discard_current();
     }
 
     fn request_watch(&self, queue: &str) -> oneshot::Receiver<Subscription> {

@@ -3,7 +3,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{connection::Connection, connection_manager::ConnectionManager};
+use super::manager::ConnectionManager;
+use crate::connection::Connection;
 
 /// A cancelled request triggers a check of its connection only if the request has waited at least this long.
 const MIN_WAIT: Duration = Duration::from_millis(40);

@@ -4,7 +4,7 @@ use etcd_client::{Event, EventType};
 use lock_core::backend::Mutex;
 use tokio::sync::watch;
 
-use crate::queue_view::QueueView;
+use super::queue_view::QueueView;
 
 /// A receiver for the current view of one queue. The channel closes when the watch ends.
 pub(crate) type Subscription = watch::Receiver<QueueView>;
@@ -112,7 +112,7 @@ impl WatchedQueues {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queue_view;
+    use crate::requests::notifications::queue_view;
 
     #[test]
     fn a_contended_queue_stays_only_while_this_process_uses_it() {

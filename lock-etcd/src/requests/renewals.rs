@@ -16,18 +16,20 @@ use lock_core::{
     backend::{Batch, Moment},
 };
 
+use super::txn_limit::TxnLimit;
 use crate::{
-    keep_alive::{Answer, KeepAlives},
+    connection::{
+        keep_alive::{Answer, KeepAlives},
+        rpc::Rpc,
+    },
     lease::Lease,
-    requests::Requests,
-    txn_limit::TxnLimit,
 };
 
 /// After its read, a batch waits for its keep-alives for a hundredth of the shortest lease, and at most this long.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
 
 pub(crate) struct Renewals {
-    requests: Requests,
+    rpc: Rpc,
     limit: TxnLimit,
     /// How many keep-alives a stream is expected to answer in time. The limit drops to half the size of a late batch,
     /// and grows by one after a full batch that was on time.
@@ -49,9 +51,9 @@ pub(crate) enum Renewed {
 }
 
 impl Renewals {
-    pub(crate) fn new(requests: Requests) -> Self {
+    pub(crate) fn new(rpc: Rpc) -> Self {
         let limit = TxnLimit::new();
-        Self { requests, per_stream: AtomicUsize::new(limit.get()), limit }
+        Self { rpc, per_stream: AtomicUsize::new(limit.get()), limit }
     }
 
     /// Returns the answers that arrive in time, by the ID of their lease.
@@ -68,7 +70,7 @@ impl Renewals {
         tokio::select! {
             biased;
             () = collect => self.per_stream.fetch_max(holders.len() + 1, Relaxed),
-            () = self.requests.connections.sleep(wait) => self.per_stream.fetch_min((holders.len() / 2).max(2), Relaxed),
+            () = self.rpc.connections.sleep(wait) => self.per_stream.fetch_min((holders.len() / 2).max(2), Relaxed),
         };
         answers
     }
@@ -85,13 +87,13 @@ impl Batch for Renewals {
     }
 
     async fn send(&self, holders: &[Holder]) -> Result<Vec<Option<Renewed>>> {
-        let connections = &self.requests.connections;
+        let connections = &self.rpc.connections;
         // Without a connection, let each claim renew individually, which retries the connection.
         let Ok(connection) = connections.connection().await else { return Ok(Vec::new()) };
         let (since, ids) = (Moment::now(), holders.iter().map(|holder| holder.lease.id).collect());
         let keep_alives = KeepAlives::send(&connections.runtime, connection.channel.clone(), ids);
         let reads: Vec<_> = holders.iter().map(|holder| TxnOp::get(&*holder.key, None)).collect();
-        let reads = match self.requests.txn(Txn::new().and_then(reads)).await {
+        let reads = match self.rpc.txn(Txn::new().and_then(reads)).await {
             Ok(answer) => answer.op_responses(),
             Err(failure) => return self.limit.batch_failed(holders.len(), failure),
         };

@@ -9,15 +9,14 @@
 
 use lock_core::backend::{Claim, Notification};
 
-use super::{EtcdBackend, position::QueuePosition};
-use crate::{
-    error::Failure,
-    keys::Keys,
-    lease::Lease,
-    queue_view::{Blocker, Position},
+use super::{
+    Requests,
+    notifications::queue_view::{Blocker, Position},
+    position::QueuePosition,
 };
+use crate::{connection::error::Failure, keys::Keys, lease::Lease};
 
-impl EtcdBackend {
+impl Requests {
     /// Watches only `blocker`, a key a few places ahead of the claim, instead of the whole queue. Returns `None` if
     /// that key is already deleted or cannot be watched.
     pub(crate) async fn watch_blocker(

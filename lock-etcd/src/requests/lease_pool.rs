@@ -14,9 +14,11 @@ use tokio::{
 };
 
 use crate::{
-    error::{Failure, Outcome},
+    connection::{
+        error::{Failure, Outcome},
+        rpc::Rpc,
+    },
     lease::{Lease, seconds},
-    requests::Requests,
 };
 
 /// How many idle leases of one length are kept.
@@ -71,10 +73,10 @@ struct IdleLease {
 
 impl LeasePool {
     /// Creates a pool whose idle leases are renewed on the background thread, and revoked when the pool is dropped.
-    pub(crate) fn new(requests: Requests, thread: Arc<BackgroundThread>) -> Self {
+    pub(crate) fn new(rpc: Rpc, thread: Arc<BackgroundThread>) -> Self {
         let (revocations, received) = mpsc::unbounded_channel();
         let idle = Arc::new(IdleLeases::default());
-        let task = maintain(requests, idle.clone(), received);
+        let task = maintain(rpc, idle.clone(), received);
         let (_dropped, is_dropped) = oneshot::channel();
         thread.runtime().clone().spawn(async move {
             let given_up = async {
@@ -92,16 +94,16 @@ impl LeasePool {
     }
 
     /// Takes an idle lease of at least this length, or asks the server for a new lease.
-    pub(crate) async fn take(&self, requests: &Requests, length: Duration) -> Result<Lease, Failure> {
+    pub(crate) async fn take(&self, rpc: &Rpc, length: Duration) -> Result<Lease, Failure> {
         let requested = seconds(length);
         if let Some(lease) = self.idle.take(requested) {
             return Ok(Lease { needs_check: true, ..lease });
         }
         // Connect first, so that a failure to connect does not queue a needless revocation.
-        requests.connections.connection().await?;
+        rpc.connections.connection().await?;
         let id = random_id()?;
         let mut grant = PendingGrant { pool: self, id: Some(id), requested };
-        let granted = requests.grant(id, requested).await;
+        let granted = rpc.grant(id, requested).await;
         if !granted.as_ref().is_err_and(|failure| failure.outcome == Outcome::Unknown) {
             grant.id = None;
         }
@@ -117,11 +119,11 @@ impl LeasePool {
     }
 
     /// Revokes the idle leases, and waits for the answers. A lease expires by itself if its request fails.
-    pub(crate) async fn revoke_idle(&self, requests: &Requests) {
+    pub(crate) async fn revoke_idle(&self, rpc: &Rpc) {
         let mut revoking = JoinSet::new();
         for IdleLease { lease, .. } in self.idle.leases.lock().drain(..) {
-            let requests = requests.clone();
-            revoking.spawn(async move { requests.revoke(lease.id).await });
+            let rpc = rpc.clone();
+            revoking.spawn(async move { rpc.revoke(lease.id).await });
         }
         while revoking.join_next().await.is_some() {}
     }
@@ -213,11 +215,7 @@ fn count_same_length(leases: &[IdleLease], idle: &IdleLease) -> usize {
 }
 
 /// Renews idle leases and processes queued revocations. Revokes all idle leases when the pool is dropped.
-async fn maintain(
-    requests: Requests,
-    idle: Arc<IdleLeases>,
-    mut revocations: mpsc::UnboundedReceiver<Revocation>,
-) {
+async fn maintain(rpc: Rpc, idle: Arc<IdleLeases>, mut revocations: mpsc::UnboundedReceiver<Revocation>) {
     let mut tasks = JoinSet::new();
     loop {
         let next = idle.next_renewal();
@@ -230,19 +228,19 @@ async fn maintain(
         }
         tokio::select! {
             revocation = revocations.recv(), if tasks.len() < AT_ONCE => match revocation {
-                Some(revocation) => drop(tasks.spawn(revoke(requests.clone(), revocation))),
+                Some(revocation) => drop(tasks.spawn(revoke(rpc.clone(), revocation))),
                 None => break,
             },
             Some(_) = tasks.join_next() => {}
             () = idle.added.notified() => {}
             () = sleep_until(idle.next_surplus()), if tasks.len() < AT_ONCE => {
                 if let Some(lease) = idle.take_surplus() {
-                    tasks.spawn(revoke(requests.clone(), Revocation { lease, may_be_granted_later: false }));
+                    tasks.spawn(revoke(rpc.clone(), Revocation { lease, may_be_granted_later: false }));
                 }
             }
             () = sleep_until(next) => {
                 for due in idle.take_due() {
-                    tasks.spawn(renew(requests.clone(), idle.clone(), due));
+                    tasks.spawn(renew(rpc.clone(), idle.clone(), due));
                 }
             }
         }
@@ -250,7 +248,7 @@ async fn maintain(
     loop {
         // Leases that are being renewed return to the pool, so look again after each task.
         for IdleLease { lease, .. } in idle.leases.lock().drain(..) {
-            tasks.spawn(revoke(requests.clone(), Revocation { lease, may_be_granted_later: false }));
+            tasks.spawn(revoke(rpc.clone(), Revocation { lease, may_be_granted_later: false }));
         }
         if tasks.join_next().await.is_none() {
             return;
@@ -266,26 +264,26 @@ async fn sleep_until(moment: Option<Moment>) {
 }
 
 /// Renews an idle lease and returns it to the pool. Revokes it if it is not needed any more.
-async fn renew(requests: Requests, idle: Arc<IdleLeases>, due: IdleLease) {
+async fn renew(rpc: Rpc, idle: Arc<IdleLeases>, due: IdleLease) {
     let IdleLease { lease, unused_since } = due;
     let unused = Moment::now().saturating_since(unused_since);
     if unused < lease.length() * UNUSED_LENGTHS
-        && let Ok(Ok(Some(lease))) = timeout(TIMEOUT, requests.keep_idle_alive(lease)).await
+        && let Ok(Ok(Some(lease))) = timeout(TIMEOUT, rpc.keep_idle_alive(lease)).await
         // `put` fails if other leases have filled the pool during the renewal.
         && idle.put(IdleLease { lease, unused_since })
     {
         return;
     }
-    revoke(requests, Revocation { lease, may_be_granted_later: false }).await;
+    revoke(rpc, Revocation { lease, may_be_granted_later: false }).await;
 }
 
 /// Revokes a lease, retrying until the server answers or the lease expires. If the lease does not exist but its grant
 /// may still arrive, tries once more after a pause.
-async fn revoke(requests: Requests, revocation: Revocation) {
+async fn revoke(rpc: Rpc, revocation: Revocation) {
     let Revocation { lease, mut may_be_granted_later } = revocation;
     let mut pause = Duration::from_millis(20);
     while !lease.has_expired() {
-        match timeout(TIMEOUT, requests.revoke(lease.id)).await {
+        match timeout(TIMEOUT, rpc.revoke(lease.id)).await {
             Ok(Ok(false)) if may_be_granted_later => (may_be_granted_later, pause) = (false, TIMEOUT),
             Ok(Ok(_)) => return,
             Ok(Err(failure)) if !failure.error.is_transient() => return,

@@ -26,7 +26,7 @@ pub(crate) struct QueueView {
     entries: HashMap<Vec<u8>, Entry>,
     /// The view has all changes up to this revision.
     revision: i64,
-    /// Whether the queue has used up its [`ReadBudget`](crate::read_budget::ReadBudget).
+    /// Whether the queue has used up its [`ReadBudget`](crate::requests::notifications::read_budget::ReadBudget).
     pub(crate) is_costly_to_read: bool,
 }
 

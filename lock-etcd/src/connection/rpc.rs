@@ -9,14 +9,13 @@ use lock_core::{
     backend::{Moment, round_trip_done},
 };
 
-use crate::{
-    connection::Connection,
-    connection_manager::ConnectionManager,
+use super::{
     error::{self, Failure, Outcome},
     keep_alive::KeepAlives,
-    lease::Lease,
+    manager::ConnectionManager,
     pending_request::PendingRequest,
 };
+use crate::{connection::Connection, lease::Lease};
 
 /// How long a request may stay unanswered before its connection is checked.
 const CHECK_AFTER: Duration = Duration::from_millis(500);
@@ -27,11 +26,11 @@ const ATTEMPTS: usize = 3;
 
 /// Sends requests to the cluster.
 #[derive(Clone)]
-pub(crate) struct Requests {
+pub(crate) struct Rpc {
     pub(crate) connections: Arc<ConnectionManager>,
 }
 
-impl Requests {
+impl Rpc {
     pub(crate) fn new(connections: ConnectionManager) -> Self {
         Self { connections: Arc::new(connections) }
     }

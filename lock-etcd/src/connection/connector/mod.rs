@@ -15,12 +15,11 @@ use lock_core::{
 use tracing::{debug, warn};
 
 use self::handshake::Handshake;
-use crate::{
-    EtcdOptions,
+use super::{
     client::{self, Certificates},
-    connection::Connection,
     error::{Failure, Outcome},
 };
+use crate::{EtcdOptions, connection::Connection};
 
 /// Opens connections to the members of the cluster, in turn.
 pub(crate) struct Connector {

@@ -6,19 +6,21 @@ use lock_core::{
     backend::{Finding, ServerInfo},
 };
 
-use super::EtcdBackend;
 use crate::{
-    error::{Failure, Outcome},
-    version,
+    connection::{
+        error::{Failure, Outcome},
+        version,
+    },
+    requests::Requests,
 };
 
 /// If the first revision is still readable after this many revisions, compaction is assumed to be disabled.
 const LONG_HISTORY: i64 = 10_000;
 
-impl EtcdBackend {
-    pub(super) async fn describe_server(&self) -> Result<ServerInfo, Failure> {
+impl Requests {
+    pub(crate) async fn describe_server(&self) -> Result<ServerInfo, Failure> {
         let mut info = ServerInfo::new(None, Some(self.options.login.tls_mode()));
-        if let Some(status) = none_if_refused(self.requests().status().await)? {
+        if let Some(status) = none_if_refused(self.rpc().status().await)? {
             info.version = Some(format!("etcd {}", status.version()));
             info.findings.extend(status.errors().iter().filter_map(|error| alarm(error)));
             info.findings.extend(version::fixed_in(status.version()).map(|fixed| {
@@ -47,8 +49,7 @@ impl EtcdBackend {
     async fn check_permission(&self) -> Result<Option<Finding>, Failure> {
         let key = self.options.prefix.probe_key();
         let never = Compare::version(&*key, CompareOp::Less, 0);
-        let answer =
-            self.requests().txn(Txn::new().when([never]).and_then([TxnOp::put(&*key, "", None)])).await;
+        let answer = self.rpc().txn(Txn::new().when([never]).and_then([TxnOp::put(&*key, "", None)])).await;
         if answer.as_ref().is_err_and(|failure| failure.error.kind() == ErrorKind::Denied) {
             let problem = format!("the user may not write below {key:?}, so it cannot acquire locks");
             return Ok(Some(Finding::error(problem, self.options.prefix.grant_command())));
@@ -57,7 +58,7 @@ impl EtcdBackend {
     }
 
     async fn check_members(&self) -> Result<Option<Finding>, Failure> {
-        let Some(list) = none_if_refused(self.requests().members().await)? else { return Ok(None) };
+        let Some(list) = none_if_refused(self.rpc().members().await)? else { return Ok(None) };
         let voters: Vec<_> = list.members().iter().filter(|member| !member.is_learner()).collect();
         // etcd's gRPC proxy lists itself as a member without peer URLs.
         Ok(if voters.iter().all(|member| member.peer_urls().is_empty()) {
@@ -82,7 +83,7 @@ impl EtcdBackend {
 
     async fn check_compaction(&self) -> Result<Option<Finding>, Failure> {
         let first = GetOptions::new().with_revision(1);
-        let answer = none_if_refused(self.requests().get(self.options.prefix.probe_key(), first).await)?;
+        let answer = none_if_refused(self.rpc().get(self.options.prefix.probe_key(), first).await)?;
         let revisions = answer.and_then(|answer| Some(answer.header()?.revision()));
         Ok(revisions.filter(|revisions| *revisions > LONG_HISTORY).map(|revisions| {
             let problem = format!(

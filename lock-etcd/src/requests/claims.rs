@@ -5,7 +5,8 @@ use lock_core::{
     backend::{Claim, Moment, Mutex, Owner},
 };
 
-use crate::{lease::Lease, queue_view::Blocker};
+use super::notifications::queue_view::Blocker;
+use crate::lease::Lease;
 
 /// How many claims must accumulate before the claims with expired leases are removed.
 const MIN_SWEEP: usize = 1024;

@@ -8,9 +8,9 @@ use lock_core::{
     backend::{Mutex, Owner},
 };
 
-use super::EtcdBackend;
+use super::Requests;
 use crate::{
-    error::{self, Failure},
+    connection::error::{self, Failure},
     keys, queue,
     stored_claim::StoredClaim,
 };
@@ -22,11 +22,11 @@ use crate::{
 #[derive(Default)]
 pub(super) struct KnownHolders(Mutex<HashMap<Owner, KeyValue>>);
 
-impl EtcdBackend {
+impl Requests {
     /// Marks the claim as evicted in the value of its key. Returns `false` if the claim does not hold the lock.
     ///
     /// The key keeps its lease and its place in the queue.
-    pub(super) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool, Failure> {
+    pub(crate) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool, Failure> {
         let queue = self.options.prefix.queue(name);
         let known = self.known_holders.0.lock().remove(&owner);
         let mut known = known.filter(|key| key.key().starts_with(queue.as_bytes()));
@@ -48,7 +48,7 @@ impl EtcdBackend {
                 ])
                 .and_then(Vec::from_iter(mark))
                 .or_else([TxnOp::get(own.key(), None)]);
-            let answer = self.requests().txn(request).await?;
+            let answer = self.rpc().txn(request).await?;
             match answer.op_responses().as_slice() {
                 _ if answer.succeeded() => return Ok(true),
                 [TxnOpResponse::Get(now)] if now.kvs().is_empty() => return Ok(false),
@@ -61,7 +61,7 @@ impl EtcdBackend {
 
     /// Reads the queue, and returns the key of this owner if it holds the lock.
     async fn find_holder(&self, queue: &str, owner: Owner) -> Result<Option<KeyValue>, Failure> {
-        let answer = self.requests().get(queue, queue::in_order()).await?;
+        let answer = self.rpc().get(queue, queue::in_order()).await?;
         let mut holders = HashMap::new();
         let holding = &answer.kvs()[..queue::count_holders(answer.kvs())];
         for key in holding.iter().filter(|key| !keys::is_foreign(key.key())) {

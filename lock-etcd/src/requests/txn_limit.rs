@@ -2,7 +2,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use lock_core::{ErrorKind, Result};
 
-use crate::error::{Failure, Outcome};
+use crate::connection::error::{Failure, Outcome};
 
 /// The limit that fits etcd's default `--max-txn-ops` of 128. A nested transaction counts towards the same limit, and
 /// needs up to two comparisons.

@@ -7,9 +7,9 @@ use lock_core::{
     state::{Record, RecordVersion},
 };
 
-use super::{EtcdBackend, inspection::PAGE};
+use super::{Requests, inspection::PAGE};
 use crate::{
-    error::{self, Failure, Outcome},
+    connection::error::{self, Failure, Outcome},
     lease::{Lease, seconds},
     queue,
 };
@@ -26,8 +26,8 @@ struct Found {
     holder: Option<KeyValue>,
 }
 
-impl EtcdBackend {
-    pub(super) async fn find_record(&self, name: &Name, key: &str) -> Result<Option<Record>, Failure> {
+impl Requests {
+    pub(crate) async fn find_record(&self, name: &Name, key: &str) -> Result<Option<Record>, Failure> {
         let record_key = self.options.prefix.record(name, key);
         let found = self.find(&self.options.prefix.queue(name), &record_key).await?;
         let Some(record) = &found.record else { return Ok(None) };
@@ -39,13 +39,13 @@ impl EtcdBackend {
         Ok(Some(Record::new(value, version, writer_holds)))
     }
 
-    pub(super) async fn find_record_keys(&self, name: &Name) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn find_record_keys(&self, name: &Name) -> Result<Vec<String>, Failure> {
         let prefix = &self.options.prefix;
         let (mut from, end) = prefix.record_range(name);
         let mut keys = Vec::new();
         loop {
             let options = GetOptions::new().with_range(&*end).with_limit(PAGE).with_keys_only();
-            let page = self.requests().get(&from, options).await?;
+            let page = self.rpc().get(&from, options).await?;
             keys.extend(page.kvs().iter().filter_map(|record| prefix.record_key(name, record.key())));
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { return Ok(keys) };
             from = [last.key(), b"\0"].concat();
@@ -54,7 +54,7 @@ impl EtcdBackend {
 
     /// Returns a notification that resolves when the record or the lock's holder changes. The record is watched as if
     /// it were a queue with one key.
-    pub(super) async fn follow_record(
+    pub(crate) async fn follow_record(
         &self,
         name: &Name,
         key: &str,
@@ -76,7 +76,7 @@ impl EtcdBackend {
     ///
     /// A new key can never overtake the oldest key. Once the claim is known to hold the lock, the transaction therefore
     /// only needs to check that the claim's key still exists.
-    pub(super) async fn replace_record(
+    pub(crate) async fn replace_record(
         &self,
         claim: &Claim,
         write: &RecordWrite,
@@ -88,9 +88,9 @@ impl EtcdBackend {
         let (id, length) = (lease_id(&record_key), seconds(Record::LIFETIME) + MARGIN);
         loop {
             // Renew the lease during the read. If the write is then refused, the old record merely lives longer.
-            let requests = self.requests();
+            let rpc = self.rpc();
             // The lease only has to outlast the record, so a proxy's answer may fall short by a part of the margin.
-            let renewal = async { Ok(requests.keep_alive(Lease::assumed(id, length - MARGIN / 2)).await) };
+            let renewal = async { Ok(rpc.keep_alive(Lease::assumed(id, length - MARGIN / 2)).await) };
             let (Found { record, holder }, renewed) =
                 tokio::try_join!(self.find(&keys.queue, &record_key), renewal)?;
             let own =
@@ -118,7 +118,7 @@ impl EtcdBackend {
             }
             let lease = match renewed? {
                 Some(lease) => lease,
-                None => self.requests().grant(id, length).await?,
+                None => self.rpc().grant(id, length).await?,
             };
             let unchanged = record.map_or(0, |record| record.mod_revision());
             let request = Txn::new()
@@ -132,7 +132,7 @@ impl EtcdBackend {
                     write.to_bytes(),
                     Some(PutOptions::new().with_lease(lease.id)),
                 )]);
-            match self.requests().txn(request).await {
+            match self.rpc().txn(request).await {
                 Ok(answer) if answer.succeeded() => return Ok(Written::Written),
                 // The claim has ended, or the record has changed. Look again.
                 Ok(_) => {}
@@ -144,7 +144,7 @@ impl EtcdBackend {
 
     async fn find(&self, queue: &str, record_key: &str) -> Result<Found, Failure> {
         let reads = [TxnOp::get(record_key, None), TxnOp::get(queue, Some(queue::holder()))];
-        let answer = self.requests().txn(Txn::new().and_then(reads)).await?;
+        let answer = self.rpc().txn(Txn::new().and_then(reads)).await?;
         match answer.op_responses().as_mut_slice() {
             [TxnOpResponse::Get(record), TxnOpResponse::Get(holder)] => {
                 Ok(Found { record: record.take_kvs().pop(), holder: holder.take_kvs().pop() })

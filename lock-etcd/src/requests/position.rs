@@ -6,15 +6,16 @@ use etcd_client::KeyValue;
 use lock_core::backend::{Claim, Moment};
 use tokio::try_join;
 
-use super::EtcdBackend;
-use crate::{
+use super::{
+    Requests,
     claims::ClaimState,
-    error::{self, Failure},
+    notifications::{queue_view::Position, watched_queues::Subscription},
+};
+use crate::{
+    connection::error::{self, Failure},
     keys::Keys,
     lease::Lease,
     queue,
-    queue_view::Position,
-    watched_queues::Subscription,
 };
 
 /// The position of a claim in the queue.
@@ -28,7 +29,7 @@ pub(crate) enum QueuePosition {
     Absent(Option<Duration>),
 }
 
-impl EtcdBackend {
+impl Requests {
     /// Asks the server for the position of the claim's key, and renews the lease at the same time unless `skip_renewal`
     /// is set. Returns `None` if the claim has expired.
     pub(crate) async fn read_position(
@@ -42,13 +43,9 @@ impl EtcdBackend {
         let position_read = Moment::now();
         let (kept, answer) = try_join!(
             async {
-                if skip_renewal {
-                    Ok(Some(lease))
-                } else {
-                    self.requests().keep_claim_alive(lease, created).await
-                }
+                if skip_renewal { Ok(Some(lease)) } else { self.rpc().keep_claim_alive(lease, created).await }
             },
-            self.requests().get(&keys.queue, queue::own_and_older(created, claim.shares)),
+            self.rpc().get(&keys.queue, queue::own_and_older(created, claim.shares)),
         )?;
         let own = queue::own(keys, &answer).filter(|own| own.create_revision() == created);
         let (Some(own), Some(lease)) = (own, kept) else { return Ok(self.forget_expired(claim)) };
@@ -99,7 +96,7 @@ impl EtcdBackend {
     ///
     /// If the claim is still waiting, a repeated request renews its lease. If the claim has just obtained the lock, its
     /// lease is renewed only if less than half remains.
-    pub(super) async fn keep_position(
+    pub(crate) async fn keep_position(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -126,7 +123,7 @@ impl EtcdBackend {
         let lease = if skip_renewal {
             Some(state.lease)
         } else {
-            self.subscriptions.requests.keep_claim_alive(state.lease, created).await?
+            self.subscriptions.rpc.keep_claim_alive(state.lease, created).await?
         };
         let Some(lease) = lease else { return Ok(self.forget_expired(claim)) };
         let state = ClaimState { lease, ..state };
@@ -150,9 +147,9 @@ impl EtcdBackend {
             return Err(error::key_overwritten(own.key()));
         }
         // Look up the length first, because only an answer with that length confirms a renewal.
-        let Some(found) = self.requests().time_to_live(own.lease()).await? else { return Ok(None) };
+        let Some(found) = self.rpc().time_to_live(own.lease()).await? else { return Ok(None) };
         let lease = Lease::assumed(own.lease(), found.granted_ttl());
-        let Some(lease) = self.requests().keep_alive(lease).await? else { return Ok(None) };
+        let Some(lease) = self.rpc().keep_alive(lease).await? else { return Ok(None) };
         // Set `in_doubt`, because the process that created the claim may still have requests in flight that use this
         // lease.
         let state = ClaimState {
@@ -180,7 +177,7 @@ impl EtcdBackend {
     /// Gives back a lease that the claim did not need. Revokes the lease if an unanswered request could still use it.
     pub(crate) async fn return_lease(&self, claim: &Claim, state: ClaimState) -> Result<(), Failure> {
         if state.in_doubt {
-            self.requests().revoke(state.lease.id).await?;
+            self.rpc().revoke(state.lease.id).await?;
         } else {
             self.leases.put(state.lease);
         }

@@ -11,7 +11,7 @@ use std::{
 use etcd_client::{Channel, Error as DriverError};
 use hyper_util::rt::TokioIo;
 use lock_core::{
-    __private::connect_tcp,
+    __private::{connect_tcp, resolve},
     Result,
     backend::{Address, Login, TlsMode},
 };
@@ -25,7 +25,8 @@ use tonic::{
 };
 use tower::{BoxError, ServiceExt, service_fn, util::BoxCloneSyncService};
 
-use crate::error::{self, Failure, SocketClosed};
+use super::error::{self, Failure, SocketClosed};
+use crate::EtcdOptions;
 
 /// How often to send a ping while requests are in flight. etcd closes a connection that sends more than one ping in
 /// five seconds.
@@ -100,7 +101,7 @@ fn channel_on<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
 
 /// Adds the login's token to each request, and asks a member without a leader to fail instead of waiting.
 ///
-/// The driver could do both, but only for its own calls, and not for our [keep-alives](crate::keep_alive).
+/// The driver could do both, but only for its own calls, and not for our [keep-alives](crate::connection::keep_alive).
 fn with_headers(channel: transport::Channel, token: Arc<OnceLock<HeaderValue>>) -> Channel {
     let add_headers = move |mut request: Request<Body>| {
         request.headers_mut().insert("hasleader", HeaderValue::from_static("true"));
@@ -124,5 +125,30 @@ impl Certificates {
     pub(crate) async fn current(&self) -> Result<Option<lock_tls::Connector>> {
         let Some(files) = &self.0 else { return Ok(None) };
         files.current().await.map(Some)
+    }
+}
+
+impl EtcdOptions {
+    /// Connects an `etcd_client` client to the first member, with the backend's login and TLS settings. The benchmarks
+    /// use this client.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a file cannot be read, or if connecting or logging in fails.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future closes the connection.
+    #[doc(hidden)]
+    pub async fn driver_client(&self) -> Result<etcd_client::Client> {
+        let (member, tls) = (&self.members[0], Certificates::new(&self.login).current().await?);
+        let mut client = open(member, &resolve(member, &self.login).await?, tls, &self.login).await?;
+        if let (Some(user), password) = self.credentials().current().await? {
+            match client.driver.update_user(Some((user, password.unwrap_or_default()))).await {
+                Err(failed) if error::is_login_disabled(&failed) => {}
+                answer => answer.map_err(|failed| error::from_driver("the login", &failed))?,
+            }
+        }
+        Ok(client.driver)
     }
 }

@@ -16,7 +16,8 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::{connection::Connection, connector::Connector, error::Failure};
+use super::{connector::Connector, error::Failure};
+use crate::connection::Connection;
 
 /// Delay before opening a second connection. It gives a connection that is being checked time to answer, and
 /// lets a short-lived process exit without opening the background connection.

@@ -1,3 +1,13 @@
+pub(crate) mod client;
+pub(crate) mod connector;
+pub(crate) mod error;
+pub(crate) mod keep_alive;
+pub(crate) mod manager;
+pub(crate) mod pending_request;
+mod restored_keys;
+pub(crate) mod rpc;
+pub(crate) mod version;
+
 use std::{
     sync::atomic::{AtomicBool, AtomicU64},
     time::{Duration, Instant},
@@ -6,14 +16,14 @@ use std::{
 use etcd_client::{Channel, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient};
 use tokio::sync::watch;
 
-use crate::client::Client;
+use self::client::Client;
 
 /// The maximum size of an answer in bytes, which is enough for a queue of about 100,000 claims.
 const MAX_ANSWER: usize = 16 << 20;
 
 /// A connection to one member of the cluster.
 pub(crate) struct Connection {
-    /// The connection's sequence number within its [`ConnectionManager`](crate::connection_manager::ConnectionManager).
+    /// The connection's sequence number within its [`ConnectionManager`](crate::connection::manager::ConnectionManager).
     pub(crate) number: u64,
     /// The member's position in the URL.
     pub(crate) member: usize,

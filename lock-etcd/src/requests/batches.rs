@@ -1,13 +1,15 @@
 use etcd_client::{Compare, Txn, TxnOp, TxnOpResponse, TxnResponse};
 use lock_core::{Result, backend::Batch};
 
+use super::txn_limit::TxnLimit;
 use crate::{
-    error::{self, Failure},
+    connection::{
+        error::{self, Failure},
+        rpc::Rpc,
+    },
     keys::Keys,
     lease::Lease,
     queue,
-    requests::Requests,
-    txn_limit::TxnLimit,
 };
 
 /// Acquires or releases many uncontended locks in one transaction.
@@ -16,7 +18,7 @@ use crate::{
 /// queue have the same revision. A delayed batch is as harmless as a delayed single request: it cannot create a key
 /// whose lease has been revoked, and it deletes a key only if the owner matches.
 pub(crate) struct Transactions {
-    requests: Requests,
+    rpc: Rpc,
     limit: TxnLimit,
 }
 
@@ -39,8 +41,8 @@ enum Kind {
 }
 
 impl Transactions {
-    pub(crate) fn new(requests: Requests) -> Self {
-        Self { requests, limit: TxnLimit::new() }
+    pub(crate) fn new(rpc: Rpc) -> Self {
+        Self { rpc, limit: TxnLimit::new() }
     }
 }
 
@@ -72,7 +74,7 @@ impl Batch for Transactions {
     }
 
     async fn send(&self, writes: &[Write]) -> Result<Vec<Option<i64>>> {
-        match self.requests.txn(transaction(writes)).await {
+        match self.rpc.txn(transaction(writes)).await {
             Ok(answer) => Ok(revisions(&answer, writes.len())?),
             Err(failure) => {
                 self.limit.batch_failed(writes.iter().map(|write| write.conditions.len()).sum(), failure)

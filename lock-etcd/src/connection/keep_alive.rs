@@ -85,9 +85,9 @@ async fn exchange(
     ids: &[i64],
     answers: &mpsc::UnboundedSender<Result<Answer, Status>>,
 ) -> Result<(), Status> {
-    let (requests, queued) = mpsc::unbounded_channel();
+    let (rpc, queued) = mpsc::unbounded_channel();
     for &id in ids {
-        let _ = requests.send(Request { id });
+        let _ = rpc.send(Request { id });
     }
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(Status::from_error)?;
@@ -102,6 +102,6 @@ async fn exchange(
     }
     // Close the request stream only after the last answer, because etcd's gRPC proxy may drop its pending answers when
     // that stream closes.
-    drop(requests);
+    drop(rpc);
     stream.message().await.map(drop)
 }

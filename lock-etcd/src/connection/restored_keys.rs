@@ -6,9 +6,12 @@
 use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 use tokio::try_join;
 
-use crate::{error::Failure, lease::Lease, requests::Requests};
+use crate::{
+    connection::{error::Failure, rpc::Rpc},
+    lease::Lease,
+};
 
-impl Requests {
+impl Rpc {
     /// Renews the lease of the claim whose key has this creation revision. Returns `None` if the lease has expired.
     ///
     /// The first renewal of a reused lease also deletes any older keys that are attached to the lease. One check is

@@ -10,9 +10,9 @@ use lock_core::{
     state::{ClaimStatus, LockStatus},
 };
 
-use super::EtcdBackend;
+use super::Requests;
 use crate::{
-    error::{self, Failure, Outcome},
+    connection::error::{self, Failure, Outcome},
     keys, queue,
     stored_claim::StoredClaim,
 };
@@ -23,10 +23,10 @@ pub(super) const PAGE: i64 = 1000;
 /// How many leases are looked up concurrently.
 const LEASES_AT_ONCE: usize = 100;
 
-impl EtcdBackend {
-    pub(super) async fn lock_status(&self, name: &Name) -> Result<LockStatus, Failure> {
+impl Requests {
+    pub(crate) async fn lock_status(&self, name: &Name) -> Result<LockStatus, Failure> {
         let queue = self.options.prefix.queue(name);
-        let answer = self.requests().get(&queue, queue::in_order()).await?;
+        let answer = self.rpc().get(&queue, queue::in_order()).await?;
         let (holding, waiting) = answer.kvs().split_at(queue::count_holders(answer.kvs()));
         let mut holders = Vec::new();
         for keys in holding.chunks(LEASES_AT_ONCE) {
@@ -42,12 +42,12 @@ impl EtcdBackend {
         Ok(LockStatus::new(holders, waiting))
     }
 
-    pub(super) async fn lock_names(&self, beginning: &str) -> Result<Vec<Name>, Failure> {
+    pub(crate) async fn lock_names(&self, beginning: &str) -> Result<Vec<Name>, Failure> {
         let (mut from, end) = self.options.prefix.range(beginning);
         let mut names = Vec::new();
         loop {
             let options = GetOptions::new().with_range(&*end).with_limit(PAGE).with_keys_only();
-            let page = self.requests().get(&from, options).await?;
+            let page = self.rpc().get(&from, options).await?;
             names.extend(page.kvs().iter().filter_map(|key| self.options.prefix.name(key.key())));
             locks_examined(page.kvs().len());
             let Some(last) = page.kvs().last().filter(|_| page.more()) else { break };
@@ -60,7 +60,7 @@ impl EtcdBackend {
 
     /// Returns the remaining time of a lease, or `None` if the lease has expired or the user may not read it.
     async fn remaining(&self, lease: i64) -> Result<Option<Duration>, Failure> {
-        match self.requests().time_to_live(lease).await {
+        match self.rpc().time_to_live(lease).await {
             Ok(answer) => Ok(answer.and_then(|answer| answer.ttl().try_into().ok()).map(Duration::from_secs)),
             // Ignore a refusal, because another program's lease can have keys that this user may not read.
             Err(failure) if failure.outcome == Outcome::Refused => Ok(None),

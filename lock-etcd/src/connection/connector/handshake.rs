@@ -15,11 +15,13 @@ use tracing::{debug, warn};
 
 use super::Connector;
 use crate::{
-    client::Client,
-    connection::Connection,
-    endpoints::Schemes,
-    error::{self, Failure},
-    version,
+    connection::{
+        Connection,
+        client::Client,
+        error::{self, Failure},
+        version,
+    },
+    url::Schemes,
 };
 
 /// A request that etcd answers on a port without TLS.
