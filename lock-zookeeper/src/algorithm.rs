@@ -26,13 +26,12 @@ use lock_core::{
 use zookeeper_client::{CreateMode, Error};
 
 use crate::{
-    error::{self, AcquireError},
-    queue::{self, Position},
-    queue_entry::QueueEntry,
-    session::{
+    connection::error::{self, AcquireError},
+    queue::{self, Position, entry::QueueEntry},
+    requests::{
         Session,
         answers::empty_if_missing,
-        batch::{Outcome, Write},
+        batches::{Outcome, Write},
         claims::{ClaimState, Node, token},
         nodes::{Found, delete_all},
         predecessor::Watch,

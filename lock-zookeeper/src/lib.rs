@@ -25,24 +25,16 @@
 mod algorithm;
 mod backend;
 mod options;
+mod requests;
 mod scratch;
+mod server_info;
+mod tls;
 
 mod connection;
-mod connector;
-mod diagnosis;
-mod ensemble;
-mod error;
-mod four_letters;
 mod guarantees;
 mod keys;
 mod queue;
-mod queue_entry;
-mod session;
-mod session_monitor;
-mod session_opener;
-mod session_pool;
 mod stored_claim;
-mod tls;
 
 use lock_core::backend::{Driver, connecting};
 

@@ -6,7 +6,10 @@ use lock_core::{
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
 
-use crate::{connection::SCHEME, keys::Root, tls::TlsSettings};
+use crate::{keys::Root, tls::TlsSettings};
+
+/// The authentication scheme for `user:password`.
+pub(crate) const SCHEME: &str = "digest";
 
 /// The `tickTime` of most servers, as in ZooKeeper's sample configuration.
 pub(crate) const DEFAULT_TICK: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use lock_core::{
 };
 use zookeeper_client::{Client, Error as DriverError};
 
-use crate::{ZookeeperOptions, error};
+use crate::{ZookeeperOptions, connection::error};
 
 /// How many requests are in flight at once.
 const REQUESTS: usize = 256;

@@ -6,6 +6,6 @@ mod absent;
 mod settings;
 
 #[cfg(not(feature = "tls"))]
-pub(crate) use absent::{TlsSettings, diagnose};
+pub(crate) use self::absent::{TlsSettings, diagnose};
 #[cfg(feature = "tls")]
-pub(crate) use settings::{TlsSettings, diagnose};
+pub(crate) use self::settings::{TlsSettings, diagnose};

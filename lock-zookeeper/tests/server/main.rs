@@ -3,14 +3,14 @@
 //! Only `cargo xtask test --full` runs the tests in a module `full`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
+mod algorithm;
 mod batches;
 mod connections;
 mod cost;
 mod interop;
-mod nodes;
-mod operated;
-mod recovery;
-mod secrets;
+mod restores;
+mod rotation;
 mod server_info;
 mod sessions;
 mod state;

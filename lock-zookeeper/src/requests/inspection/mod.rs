@@ -1,5 +1,7 @@
 //! Reads the status of a lock, and evicts its holders.
 
+pub(crate) mod nodes;
+
 use std::time::{Duration, UNIX_EPOCH};
 
 use lock_core::{
@@ -8,14 +10,14 @@ use lock_core::{
     state::{ClaimStatus, LockStatus},
 };
 
-use super::ZookeeperBackend;
-use crate::{error, session::QueuedNode, stored_claim::StoredClaim};
+use super::QueuedNode;
+use crate::{connection::error, requests::sessions::SessionPool, stored_claim::StoredClaim};
 
-impl ZookeeperBackend {
-    pub(super) async fn lock_status(&self, name: &Name) -> Result<LockStatus> {
-        let directory = &self.options.root.directory(name);
+impl SessionPool {
+    pub(crate) async fn lock_status(&self, name: &Name) -> Result<LockStatus> {
+        let directory = &self.options().root.directory(name);
         let (holding, waiting) =
-            self.request(async || Ok(self.sessions.ready().await?.read_queue(directory).await)).await?;
+            self.request(async || Ok(self.ready().await?.read_queue(directory).await)).await?;
         let mut holders = Vec::new();
         for node in &holding {
             let mut holder = claim_status(node)?;
@@ -28,10 +30,10 @@ impl ZookeeperBackend {
     /// Marks the claim as evicted in the data of its node. Returns `false` if the claim does not hold the lock.
     ///
     /// The node keeps its place in the queue.
-    pub(super) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool> {
-        let directory = &self.options.root.directory(name);
+    pub(crate) async fn mark_evicted(&self, name: &Name, owner: Owner) -> Result<bool> {
+        let directory = &self.options().root.directory(name);
         loop {
-            let read = async || Ok(self.sessions.ready().await?.read_if_holder(directory, owner).await);
+            let read = async || Ok(self.ready().await?.read_if_holder(directory, owner).await);
             let Some(node) = self.request(read).await? else { return Ok(false) };
             let data = StoredClaim::parse(&node.data).ok_or_else(|| error::unknown_format(&node.path))?;
             if data.is_evicted {
@@ -39,7 +41,7 @@ impl ZookeeperBackend {
             }
             let data = &StoredClaim { is_evicted: true, ..data }.to_string();
             let replace = async || {
-                let session = self.sessions.ready().await?;
+                let session = self.ready().await?;
                 Ok(session.replace_data(&node.path, data.as_bytes(), node.stat.version).await)
             };
             // Start over if the write fails, which means that the claim has ended or another client has just evicted

@@ -1,5 +1,7 @@
 //! Reads and writes records, the small values that only the holder of a lock may replace.
 
+mod nodes;
+
 use lock_core::{
     Name, Result,
     backend::{Claim, RecordNotification, RecordWrite, WriteDecision, Written},
@@ -7,13 +9,13 @@ use lock_core::{
 };
 use zookeeper_client::Stat;
 
-use super::ZookeeperBackend;
-use crate::error;
+use crate::{connection::error, requests::sessions::SessionPool};
 
-impl ZookeeperBackend {
-    pub(super) async fn find_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        let (path, directory) = (&self.options.root.record(name, key), &self.options.root.directory(name));
-        let read = async || Ok(self.sessions.ready().await?.record_and_holder(path, directory).await);
+impl SessionPool {
+    pub(crate) async fn find_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
+        let (path, directory) =
+            (&self.options().root.record(name, key), &self.options().root.directory(name));
+        let read = async || Ok(self.ready().await?.record_and_holder(path, directory).await);
         let Some((data, stat, holder)) = self.request(read).await? else { return Ok(None) };
         let (version, value) =
             RecordWrite::version_and_value(&data).ok_or_else(|| error::unknown_format(path))?;
@@ -22,19 +24,20 @@ impl ZookeeperBackend {
         Ok(Some(Record::new(value, version, writer_holds)))
     }
 
-    pub(super) async fn follow_record(&self, name: &Name, key: &str) -> Result<RecordNotification> {
-        let (path, directory) = (&self.options.root.record(name, key), &self.options.root.directory(name));
-        self.request(async || Ok(self.sessions.ready().await?.watch_record(path, directory).await)).await
+    pub(crate) async fn follow_record(&self, name: &Name, key: &str) -> Result<RecordNotification> {
+        let (path, directory) =
+            (&self.options().root.record(name, key), &self.options().root.directory(name));
+        self.request(async || Ok(self.ready().await?.watch_record(path, directory).await)).await
     }
 
     /// Replaces a record, if the claim holds the lock.
     ///
     /// A granted claim holds the lock for as long as its node exists. The transaction that writes the record therefore
     /// only needs to check that node, rather than the whole queue.
-    pub(super) async fn replace_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
-        let (entry, path) = (&self.queue_entry(claim), &self.options.root.record(&claim.name, &write.key));
+    pub(crate) async fn replace_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        let (entry, path) = (&self.queue_entry(claim), &self.options().root.record(&claim.name, &write.key));
         // Use the claim's own session, whose view of the queue is at least as recent as the grant.
-        let session = || self.sessions.session(entry, claim.lease);
+        let session = || self.session(entry, claim.lease);
         loop {
             let read = async || Ok(session().await?.read_before_write(entry.directory(), path).await);
             let (holder, found) = self.request(read).await?;

@@ -8,8 +8,10 @@ use lock_core::{
 };
 use zookeeper_client::Error as DriverError;
 
-use super::ZookeeperBackend;
-use crate::four_letters::{self, value};
+use crate::{
+    connection::four_letters::{self, value},
+    requests::sessions::SessionPool,
+};
 
 /// The oldest recommended version. Earlier versions can lose acknowledged writes.
 const FIXED: [u32; 3] = [3, 9, 4];
@@ -17,16 +19,16 @@ const FIXED: [u32; 3] = [3, 9, 4];
 /// The node that lists the servers of an ensemble.
 const CONFIG: &str = "/zookeeper/config";
 
-impl ZookeeperBackend {
-    pub(super) async fn describe_server(&self) -> Result<ServerInfo> {
-        let session = self.sessions.ready().await?;
-        let (connector, connection) = (self.sessions.connector(), session.connection());
+impl SessionPool {
+    pub(crate) async fn describe_server(&self) -> Result<ServerInfo> {
+        let session = self.ready().await?;
+        let (connector, connection) = (self.connector(), session.connection());
         let (status, settings) =
             tokio::join!(connector.ask(connection.server, "srvr"), connector.ask(connection.server, "conf"));
         let version = four_letters::version(&status);
         let mut info = ServerInfo::new(
             version.map(|version| format!("ZooKeeper {version}")),
-            Some(self.options.login.tls_mode()),
+            Some(self.options().login.tls_mode()),
         );
         info.findings.extend(self.check_permissions().await?);
         if version.is_some_and(is_old) {
@@ -36,7 +38,7 @@ impl ZookeeperBackend {
         let members =
             connection.get_data(CONFIG).await.map(|(config, _)| voters(&config)).unwrap_or_default();
         info.findings.extend(self.check_members(value(&status, "Mode:"), members));
-        let (requested, granted) = (self.sessions.latest_timeout(), connection.session_timeout());
+        let (requested, granted) = (self.latest_timeout(), connection.session_timeout());
         if granted < requested {
             let problem = format!(
                 "the servers limit sessions to {granted:?}, which shortens leases to {:.1?}",
@@ -51,10 +53,10 @@ impl ZookeeperBackend {
         }
         let tick =
             value(&settings, "tickTime=").and_then(|tick| tick.parse().ok()).map(Duration::from_millis);
-        if let Some(tick) = tick.filter(|tick| *tick > self.options.tick) {
+        if let Some(tick) = tick.filter(|tick| *tick > self.options().tick) {
             let problem = format!(
                 "the servers' tick is longer than {:?}, so sessions may be too short for them",
-                self.options.tick
+                self.options().tick
             );
             info.findings.push(Finding::risk(problem, format!("add tick={}ms to the URL", tick.as_millis())));
         }
@@ -72,7 +74,7 @@ impl ZookeeperBackend {
             let problem = "the ensemble has fewer than three servers, so no lock works while one is down";
             return Some(Finding::risk(problem, more));
         }
-        (self.sessions.connector().server_count() < members).then(|| {
+        (self.connector().server_count() < members).then(|| {
             let problem = "the URL does not name all servers, so the others are not tried in an outage";
             Finding::risk(problem, format!("name all {members} servers, with commas between them"))
         })
@@ -80,14 +82,14 @@ impl ZookeeperBackend {
 
     /// Checks the user's permissions, except for `CREATE`, which opening the session has already required.
     async fn check_permissions(&self) -> Result<Vec<Finding>> {
-        let root = self.options.root.path().unwrap_or("/");
+        let root = self.options().root.path().unwrap_or("/");
         // Test `DELETE` on the node of session 0, which never exists. The servers check the permission before they look
         // for the node.
-        let absent = &self.options.root.session_node(0);
-        let records = &self.options.root.records();
+        let absent = &self.options().root.session_node(0);
+        let records = &self.options().root.records();
         let (may_read, may_delete, may_read_records) = self
             .request(async || {
-                let connection = self.sessions.ready().await?.connection();
+                let connection = self.ready().await?.connection();
                 let (read, deleted, of_records) = tokio::join!(
                     connection.get_data(root),
                     connection.delete(absent, None),
@@ -97,7 +99,7 @@ impl ZookeeperBackend {
                     .and_then(|may_read| Ok((may_read, is_allowed(deleted)?, is_allowed(of_records)?))))
             })
             .await?;
-        let identity = match &self.options.login.user {
+        let identity = match &self.options().login.user {
             Some(user) => format!("digest:{user}:DIGEST"),
             None => "world:anyone".into(),
         };
@@ -121,7 +123,7 @@ impl ZookeeperBackend {
             let remedy = "allow all users on it and on its children with setAcl, or use a path of your own";
             findings.push(Finding::risk(problem, remedy));
         }
-        if self.options.login.user.is_none() {
+        if self.options().login.user.is_none() {
             let problem =
                 "there is no user, so everybody who reaches the servers can delete a lock that is held";
             let remedy = "put the same user:password@ into the URL of all clients at the same time, because clients without \

@@ -3,10 +3,10 @@ use std::{sync::Arc, time::Duration};
 use lock_core::{__private::Logins, Error, ErrorKind, Result};
 use zookeeper_client::Error as DriverError;
 
+use super::monitor::SessionMonitor;
 use crate::{
-    connector::Connector,
-    session::{Session, Shared},
-    session_monitor::SessionMonitor,
+    connection::connector::Connector,
+    requests::{Session, Shared},
 };
 
 /// Opens sessions.

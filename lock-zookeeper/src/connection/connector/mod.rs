@@ -24,11 +24,13 @@ use tokio::{
 use zookeeper_client::{Client, Error as DriverError, SessionInfo};
 
 use self::round::Round;
+use super::{
+    ensemble::{Configuration, Identity},
+    error, four_letters,
+};
 use crate::{
     ZookeeperOptions,
     connection::{Connection, within},
-    ensemble::{Configuration, Identity},
-    error, four_letters,
     options::read_digest,
     tls::TlsSettings,
 };

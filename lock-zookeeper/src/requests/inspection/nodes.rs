@@ -6,12 +6,14 @@ use lock_core::{
 };
 use zookeeper_client::{Error, Stat};
 
-use super::{
-    Session,
-    answers::{empty_if_missing, none_if_missing},
-    claims::token,
+use crate::{
+    queue::{self, entry},
+    requests::{
+        Session,
+        answers::{empty_if_missing, none_if_missing},
+        claims::token,
+    },
 };
-use crate::{queue, queue_entry};
 
 /// How many queues to list concurrently. The session's lock requests may have to wait behind this many listings.
 const LISTED_AT_ONCE: usize = 100;
@@ -28,11 +30,11 @@ pub(crate) struct QueuedNode {
 impl QueuedNode {
     /// Returns the owner of the claim. `None` if polylock did not create the node.
     pub(crate) fn owner(&self) -> Option<Owner> {
-        queue_entry::claim(&self.name).map(|(owner, _)| owner)
+        entry::claim(&self.name).map(|(owner, _)| owner)
     }
 
     pub(crate) fn shares(&self) -> Shares {
-        queue_entry::shares(&self.name)
+        entry::shares(&self.name)
     }
 
     /// Returns the fencing token that the claim has when it holds the lock.
@@ -61,7 +63,7 @@ impl Session {
         owner: Owner,
     ) -> Result<Option<QueuedNode>, Error> {
         let children = self.latest_children(directory).await?;
-        let is_own = |child: &&str| queue_entry::claim(child).is_some_and(|(found, _)| found == owner);
+        let is_own = |child: &&str| entry::claim(child).is_some_and(|(found, _)| found == owner);
         let Some(own) = queue::claims(&children).find(is_own) else { return Ok(None) };
         let others = queue::without_number(&children, own).filter(|child| *child != own);
         let nodes = self.read_nodes(directory, others.chain([own]).collect()).await?;

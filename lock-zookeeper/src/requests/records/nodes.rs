@@ -10,14 +10,16 @@ use lock_core::{
 use tracing::debug;
 use zookeeper_client::{CreateMode, Error, Stat};
 
-use super::{
-    Session,
-    answers::{empty_if_missing, none_if_missing},
-    inspection::QueuedNode,
-    parents::parent,
-    predecessor::Watch,
+use crate::{
+    keys,
+    requests::{
+        Session,
+        answers::{empty_if_missing, none_if_missing},
+        inspection::nodes::QueuedNode,
+        parents::parent,
+        predecessor::Watch,
+    },
 };
-use crate::keys;
 
 /// How many records to check for expiry whenever a record is created. In the long run, about one in this many stored
 /// records is expired.

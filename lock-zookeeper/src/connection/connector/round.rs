@@ -16,9 +16,12 @@ use zookeeper_client::{Error as DriverError, SessionInfo};
 
 use super::Connector;
 use crate::{
-    connection::{Connection, within},
-    ensemble::{Configuration, Identity},
-    error, tls,
+    connection::{
+        Connection,
+        ensemble::{Configuration, Identity},
+        error, within,
+    },
+    tls,
 };
 
 /// The minimum time between two extra connections that find out why a server's TLS fails.
@@ -147,7 +150,7 @@ impl Round<'_> {
     }
 
     /// Checks in the background whether a failure was caused by TLS, which the driver does not report. If so, the cause
-    /// is logged and this server is tried less often. [`diagnosis`](crate::diagnosis) does this for the first session.
+    /// is logged and this server is tried less often. [`diagnosis`](crate::connection::diagnosis) does this for the first session.
     fn start_diagnosis(&self, index: usize, endpoint: &str) {
         let (connector, endpoint) = (self.connector.clone(), endpoint.to_owned());
         let Some(tls) = connector.tls().filter(|_| connector.has_worked.load(Relaxed)) else { return };

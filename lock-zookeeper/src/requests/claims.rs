@@ -4,7 +4,7 @@ use lock_core::backend::{Moment, Mutex};
 use tokio::sync::Notify;
 
 use super::predecessor::{SharedPredecessor, Watch};
-use crate::queue_entry::{self, QueueEntry};
+use crate::queue::entry::{self, QueueEntry};
 
 /// The maximum total size of the paths of a session's nodes, in bytes.
 ///
@@ -16,7 +16,7 @@ const MAX_SIZE: usize = 256 * 1024;
 /// The claims of one session, each with a lease of its own.
 ///
 /// A session keeps all its nodes alive, so the client itself must delete a claim that nobody renews. See
-/// [`cleanup`](super::cleanup).
+/// [`cleanup`](crate::requests::cleanup).
 pub(crate) struct Claims {
     lease: Duration,
     tracked: Mutex<TrackedClaims>,
@@ -206,7 +206,7 @@ impl Claims {
     /// the call, so a request that recreates the claim cannot be sent first.
     pub(crate) fn if_unknown<T>(&self, node_path: &str, send: impl FnOnce() -> T) -> Option<T> {
         let tracked = self.tracked.lock();
-        (!tracked.by_path.contains_key(queue_entry::path_of(node_path)?)).then(send)
+        (!tracked.by_path.contains_key(entry::path_of(node_path)?)).then(send)
     }
 
     /// Marks all claims whose leases have ended as expired. Returns those claims, and the time at which the next lease

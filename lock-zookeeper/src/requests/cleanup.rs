@@ -14,7 +14,7 @@ use super::{
     claims::{ClaimState, Claims, token},
     nodes::delete_all,
 };
-use crate::{error, queue_entry::QueueEntry};
+use crate::{connection::error, queue::entry::QueueEntry};
 
 /// The pause before an unanswered deletion is repeated.
 const PAUSE: Duration = Duration::from_millis(100);

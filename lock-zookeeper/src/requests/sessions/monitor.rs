@@ -8,7 +8,10 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 use zookeeper_client::{SessionInfo, SessionState, StateWatcher};
 
-use crate::{connector::Connector, four_letters, session::Session};
+use crate::{
+    connection::{connector::Connector, four_letters},
+    requests::Session,
+};
 
 /// How long the driver may try to reconnect by itself. Its pauses grow to half a second in this time.
 const MAX_DRIVER_RECONNECT: Duration = Duration::from_secs(1);

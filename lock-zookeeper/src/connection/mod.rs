@@ -1,3 +1,9 @@
+pub(crate) mod connector;
+pub(crate) mod diagnosis;
+mod ensemble;
+pub(crate) mod error;
+pub(crate) mod four_letters;
+
 use std::{
     future::poll_fn,
     ops::Deref,
@@ -10,13 +16,12 @@ use spawns_core::{Spawn, Task};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use zookeeper_client::{Client, Connector, Error, SessionState};
 
-/// The authentication scheme for `user:password`.
-pub(crate) const SCHEME: &str = "digest";
+use crate::options::SCHEME;
 
 /// The driver's client for one session on one server. The driver reconnects to that server automatically.
 ///
 /// The driver's pauses between reconnection attempts grow until they are as long as the outage itself. The [session
-/// monitor](crate::session_monitor) therefore stops the driver early, and opens a new connection for the same session.
+/// monitor](crate::requests::sessions::monitor) therefore stops the driver early, and opens a new connection for the same session.
 pub(crate) struct Connection {
     client: Client,
     /// The server's position in the URL.

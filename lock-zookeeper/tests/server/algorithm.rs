@@ -213,7 +213,7 @@ async fn a_claim_that_cannot_be_deleted_is_logged_and_does_not_stop_the_cleanup(
     admin.set_acl("/locks/a", &acls, None).await.unwrap();
     held(&backend, &open).await;
     let warnings =
-        || log.text().lines().filter(|line| line.contains("WARN lock_zookeeper::session::cleanup")).count();
+        || log.text().lines().filter(|line| line.contains("WARN lock_zookeeper::requests::cleanup")).count();
     let gone = async |directory: &str| {
         // Accept a missing directory too, because the server deletes the directory once it is empty.
         while !matches!(admin.list_children(directory).await.as_deref(), Ok([]) | Err(Error::NoNode)) {

@@ -9,7 +9,8 @@ use lock_core::{
 };
 use tokio::time::timeout;
 
-use crate::{connector::Connector, four_letters, tls};
+use super::{connector::Connector, four_letters};
+use crate::tls;
 
 /// Waits for the first session, and explains a failure. The diagnosis starts as soon as every server has failed once,
 /// so a TLS mistake is reported without waiting for the connect timeout.

@@ -1,10 +1,12 @@
 //! The order of the nodes in a lock's queue.
 
+pub(crate) mod entry;
+
 use std::collections::HashMap;
 
 use lock_core::backend::Shares;
 
-use crate::queue_entry::{QueueEntry, shares};
+use self::entry::{QueueEntry, shares};
 
 /// The text before the sequence number of a node in the queue: `lock-` for polylock and Curator, `__lock__`
 /// for kazoo.

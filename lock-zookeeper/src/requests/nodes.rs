@@ -11,10 +11,13 @@ use zookeeper_client::{Client, Error, Stat};
 use super::{
     Session,
     answers::{empty_if_missing, none_if_missing},
-    batch::{Multis, Write},
+    batches::{Multis, Write},
     claims::{Node, token},
 };
-use crate::{error::AcquireError, queue, queue_entry::QueueEntry};
+use crate::{
+    connection::error::AcquireError,
+    queue::{self, entry::QueueEntry},
+};
 
 /// The result of looking for a claim's node.
 pub(crate) enum Found {

@@ -12,7 +12,7 @@
 //! In addition, `inspection` reads the queues of locks, and `records` reads and writes their records.
 
 pub(crate) mod answers;
-pub(crate) mod batch;
+pub(crate) mod batches;
 pub(crate) mod claims;
 mod cleanup;
 mod directories;
@@ -25,6 +25,7 @@ mod parents;
 pub(crate) mod predecessor;
 mod records;
 mod session_ids;
+pub(crate) mod sessions;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},
@@ -36,9 +37,9 @@ use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use zookeeper_client::{Acls, Error, SessionState};
 
-pub(crate) use self::inspection::QueuedNode;
+pub(crate) use self::inspection::nodes::QueuedNode;
 use self::{
-    batch::Multis,
+    batches::Multis,
     claims::Claims,
     directories::EmptyDirectories,
     heartbeat::Heartbeat,

@@ -13,9 +13,8 @@ use super::{
     predecessor::{Change, Predecessor, SharedPredecessor, Watch},
 };
 use crate::{
-    error::AcquireError,
-    queue::{self, Position},
-    queue_entry::QueueEntry,
+    connection::error::AcquireError,
+    queue::{self, Position, entry::QueueEntry},
 };
 
 /// Resolves when a queue has changed.

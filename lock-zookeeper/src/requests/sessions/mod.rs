@@ -1,3 +1,6 @@
+mod monitor;
+mod opener;
+
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -6,11 +9,16 @@ use std::{
 
 use lock_core::{
     Result,
-    backend::{Mutex, SharedAttempt, reconnect_pause},
+    backend::{Claim, Mutex, SharedAttempt, reconnect_pause, round_trip_done},
 };
+use zookeeper_client::Error as DriverError;
 
+use self::opener::SessionOpener;
+use super::Session;
 use crate::{
-    connector::Connector, error, queue_entry::QueueEntry, session::Session, session_opener::SessionOpener,
+    ZookeeperOptions,
+    connection::{connector::Connector, error},
+    queue::entry::QueueEntry,
 };
 
 /// How many different session timeouts a program can alternate between without reopening sessions.
@@ -55,6 +63,29 @@ impl SessionPool {
 
     pub(crate) fn connector(&self) -> &Connector {
         &self.opener.connector
+    }
+
+    pub(crate) fn options(&self) -> &ZookeeperOptions {
+        &self.connector().options
+    }
+
+    pub(crate) fn queue_entry(&self, claim: &Claim) -> Arc<QueueEntry> {
+        Arc::new(QueueEntry::new(&self.options().root, claim))
+    }
+
+    /// Sends a request, and repeats it once if the session has ended or the password has changed.
+    pub(crate) async fn request<T, F>(&self, send: impl Fn() -> F + Send) -> Result<T>
+    where
+        F: Future<Output = Result<Result<T, DriverError>>> + Send,
+    {
+        let answer = match send().await? {
+            Err(failure) if error::is_session_end(&failure) => send().await?,
+            Err(DriverError::NoAuth) if self.authenticate().await => send().await?,
+            answer => answer,
+        };
+        // Call `round_trip_done` to restart the caller's timeout, because an operation on a record takes several
+        // requests.
+        answer.inspect(|_| round_trip_done()).map_err(|failure| error::from_driver(&failure))
     }
 
     /// Returns the most recently requested session timeout.

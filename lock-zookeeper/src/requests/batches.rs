@@ -7,7 +7,10 @@ use super::{
     claims::{Claims, Node, token},
     heartbeat::Heartbeat,
 };
-use crate::{connection::Connection, error, queue_entry::QueueEntry};
+use crate::{
+    connection::{Connection, error},
+    queue::entry::QueueEntry,
+};
 
 /// The maximum number of claims in a batch. A batch cannot exceed `jute.maxbuffer`, because the session already limits
 /// the total size of its paths.
