@@ -21,79 +21,17 @@
 //! Give polylock a directory of its own on a local disk. `lock-file/README.md` in the repository describes the setup,
 //! the permissions and the guarantees.
 
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod backend;
 mod options;
 mod scratch;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+mod unix;
 
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod access;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod advice;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod caller;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod claims;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod claims_file;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod cleanup;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod directory;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod erased;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod error;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod etc;
 #[cfg_attr(
     not(any(target_os = "linux", target_os = "macos")),
     allow(dead_code, reason = "only `key` needs it")
 )]
 mod file_name;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod file_system;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod format;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod grantee;
 mod guarantees;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod inspection;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod liveness;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod migration;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod notifications;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod precedence;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod record_file;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod records;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod safe_path;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod server_info;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod snapshot;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod state;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod state_file;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod store;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod system;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod thread_pool;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod tokens;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod trust;
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-mod users;
 
 use lock_core::{
     Name, Result,
@@ -101,10 +39,10 @@ use lock_core::{
     guarantees::{Fault, Promise},
 };
 
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-pub use backend::FileBackend;
 pub use options::FileOptions;
 pub use scratch::scratch;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+pub use unix::backend::FileBackend;
 
 /// Whether this build avoids Linux-only features. Tests enable this on Linux with `--cfg polylock_portable`.
 const IS_PORTABLE: bool = cfg!(any(not(target_os = "linux"), polylock_portable));

@@ -1,0 +1,34 @@
+//! The backend itself, which exists only on Linux and macOS.
+
+mod access;
+mod advice;
+pub(crate) mod backend;
+mod caller;
+mod claims;
+mod claims_file;
+mod cleanup;
+mod directory;
+mod erased;
+mod error;
+mod etc;
+mod file_system;
+mod format;
+mod grantee;
+mod inspection;
+mod liveness;
+mod migration;
+mod notifications;
+mod precedence;
+mod record_file;
+mod records;
+mod safe_path;
+mod server_info;
+mod snapshot;
+mod state;
+mod state_file;
+mod store;
+mod system;
+mod thread_pool;
+mod tokens;
+mod trust;
+mod users;
