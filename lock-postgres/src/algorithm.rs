@@ -29,12 +29,16 @@ use sqlx::{Row, postgres::PgRow};
 use tokio::time::timeout;
 
 use crate::{
-    error::{Failure, unexpected_answer},
-    notifications::{HandOver, Notifications, Subscription},
-    pending_acquires::PendingAcquire,
-    pool::{PooledConnection, send},
+    connection::{
+        error::{Failure, unexpected_answer},
+        pool::{PooledConnection, send},
+    },
     prepared::Query,
-    requests::Requests,
+    requests::{
+        Requests,
+        notifications::{HandOver, Notifications, Subscription},
+        pending_acquires::PendingAcquire,
+    },
 };
 
 // Acquire

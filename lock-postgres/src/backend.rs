@@ -17,12 +17,13 @@ use sqlx::{PgPool, Row};
 
 use crate::{
     PostgresOptions,
-    connector::Connector,
-    error::Failure,
-    pending_acquires::PendingAcquire,
-    pool::{Pool, Pools, send},
-    requests::Requests,
-    setup::set_up,
+    connection::{
+        connector::Connector,
+        error::Failure,
+        pool::{Pool, Pools, send},
+    },
+    requests::{Requests, pending_acquires::PendingAcquire},
+    schema::setup::set_up,
 };
 
 /// A backend that keeps locks in a PostgreSQL database.

@@ -3,10 +3,9 @@ use lock_core::{Error, ErrorKind, Guard, Result};
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 
 use crate::{
-    error::code,
-    keys::Key,
-    schema::Schema,
+    connection::error::code,
     sql_text::{NO_LOAD_BALANCE, text},
+    statements::{keys::Key, schema::Schema},
 };
 
 /// Rejects the transactions of earlier holders of a lock once a later holder has written.

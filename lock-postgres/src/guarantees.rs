@@ -4,7 +4,10 @@ use lock_core::{
 };
 use sqlx::{PgConnection, Row};
 
-use crate::{connector::Connector, replication::Replication, sql_text::on_primary};
+use crate::{
+    connection::{connector::Connector, replication::Replication},
+    sql_text::on_primary,
+};
 
 pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (

@@ -27,37 +27,17 @@
 
 mod algorithm;
 mod backend;
-mod catalog;
-mod check;
 mod connection;
-mod connector;
-mod dialect;
-mod environment;
-mod error;
-mod error_codes;
 mod fence;
 mod guarantees;
-mod key_check;
-mod keys;
-mod log_bridge;
-mod login;
-mod notifications;
 mod options;
-mod pending_acquires;
-mod pool;
 mod prepared;
-mod probe;
-mod publications;
-mod replication;
 mod requests;
 mod schema;
 mod scratch;
 mod server_info;
-mod session;
-mod setup;
 mod sql_text;
 mod statements;
-mod unused_rows;
 mod url;
 
 use lock_core::backend::{Driver, connecting};
@@ -70,7 +50,7 @@ pub use scratch::scratch;
 /// Helpers for polylock's own crates. They are not part of the API.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::check::prepare_check;
+    pub use crate::server_info::check::prepare_check;
 }
 
 /// Connects to `postgres://` and `postgresql://` URLs, and to URLs with the schemes of Django, Rails and SQLAlchemy.

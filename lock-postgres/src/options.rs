@@ -12,9 +12,8 @@ use lock_sql::{__private::KeepUnused, Effect, SqlOptions};
 use sqlx::PgPool;
 
 use crate::{
-    environment,
-    schema::Schema,
-    url::{PORT, syntax, take_servers},
+    statements::schema::Schema,
+    url::{PORT, environment, syntax, take_servers},
 };
 
 /// The address of a server, and how to connect to it.

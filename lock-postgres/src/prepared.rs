@@ -16,8 +16,10 @@ use sqlx::{
 };
 
 use crate::{
-    error::{Failure, code},
-    pool::PooledConnection,
+    connection::{
+        error::{Failure, code},
+        pool::PooledConnection,
+    },
     statements::Statements,
 };
 

@@ -7,10 +7,12 @@ use sqlx::{Connection, Row, postgres::PgRow};
 
 use crate::{
     PostgresOptions,
-    connector::Connector,
-    error::{Failure, name_product, unexpected_answer},
-    schema::SCRATCH,
+    connection::{
+        connector::Connector,
+        error::{Failure, name_product, unexpected_answer},
+    },
     sql_text::{on_one_line, on_primary},
+    statements::schema::SCRATCH,
 };
 
 /// Chooses a new schema as a temporary [`Scratch`] namespace. The user needs `CREATE` on the database.

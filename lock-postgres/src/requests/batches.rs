@@ -12,8 +12,8 @@ use lock_core::{
 use lock_sql::{RowRequests as _, lease};
 use sqlx::{Row, postgres::PgRow};
 
-use super::{Requests, owner_in};
-use crate::{error::Failure, pending_acquires::PendingAcquire, pool::send};
+use super::{Requests, owner_in, pending_acquires::PendingAcquire};
+use crate::connection::{error::Failure, pool::send};
 
 impl Requests {
     /// Acquires the locks that are free and have no waiters, and returns the token of each new holder.

@@ -8,7 +8,11 @@ use lock_sql::{ClaimRow, OperatorRequests, RowRequests as _, if_shares_exist, lo
 use sqlx::{Row, postgres::PgRow};
 
 use super::Requests;
-use crate::{error::Failure, pool::fetch, server_info, sql_text::from_uuid};
+use crate::{
+    connection::{error::Failure, pool::fetch},
+    server_info,
+    sql_text::from_uuid,
+};
 
 impl OperatorRequests for Requests {
     async fn server_info(&self, wakeup: Wakeup) -> Result<ServerInfo> {

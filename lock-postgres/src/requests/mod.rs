@@ -2,6 +2,8 @@
 
 mod batches;
 mod inspection;
+pub(crate) mod notifications;
+pub(crate) mod pending_acquires;
 mod records;
 
 use std::{
@@ -21,20 +23,22 @@ use lock_core::{
 use lock_sql::{__private::NewNames, Retries, Retry, RowRequests, UnusedRows};
 use sqlx::{AssertSqlSafe, Execute, Row, postgres::PgRow};
 
-use crate::{
-    connector::Connector,
-    dialect::Postgres,
-    error::{Failure, unexpected_answer},
-    keys::Key,
+use self::{
     notifications::Notifications,
     pending_acquires::{PendingAcquire, PendingAcquires},
-    pool::{Pool, PooledConnection, Pools, fetch, send},
+};
+use crate::{
+    connection::{
+        connector::Connector,
+        dialect::Postgres,
+        error::{Failure, unexpected_answer},
+        pool::{Pool, PooledConnection, Pools, fetch, send},
+        replication::Replication,
+    },
     prepared::Prepared,
-    replication::Replication,
-    setup,
+    schema::{setup, unused_rows::delete_unused},
     sql_text::from_uuid,
-    statements::Statements,
-    unused_rows::delete_unused,
+    statements::{Statements, keys::Key},
 };
 
 /// Sends requests, and retries them when a retry is safe.

@@ -10,8 +10,10 @@ use sqlx::{AssertSqlSafe, Row, postgres::PgRow};
 
 use super::Requests;
 use crate::{
-    error::{Failure, unexpected_answer},
-    pool::fetch,
+    connection::{
+        error::{Failure, unexpected_answer},
+        pool::fetch,
+    },
     sql_text::from_hex,
 };
 

@@ -18,7 +18,7 @@ use sqlx::{
 };
 use tokio::time::timeout;
 
-use crate::{claim, options, url};
+use crate::support::{claim, options, url};
 
 async fn pool(server: &Postgres) -> PgPool {
     PgPoolOptions::new().max_connections(2).connect(&url(server)).await.unwrap()

@@ -8,7 +8,8 @@ use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
 use crate::{
     lock_batches::{self, LOCKS, acquire_all, at_once, claims, release_all},
-    locked_rows, options, url,
+    locked_rows,
+    support::{options, url},
 };
 
 /// Connects with a long timeout, because many requests open their connections at the same time.
@@ -107,7 +108,7 @@ async fn a_refused_name_costs_no_connection_and_no_later_batch() {
         server.sql("SELECT pid FROM pg_stat_activity WHERE datname = 'old' AND usename = 'locks'").unwrap()
     };
     acquire_all(&old, &some[..1]).await;
-    let (before, key) = (sessions(), crate::claim("鍵"));
+    let (before, key) = (sessions(), crate::support::claim("鍵"));
     for _ in 0..5 {
         assert_eq!(old.acquire(&key).await.unwrap_err().kind(), ErrorKind::InvalidInput);
         old.release(&key).await.unwrap_err();

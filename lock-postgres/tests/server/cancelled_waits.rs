@@ -17,14 +17,13 @@ use sqlx::{Connection, PgConnection};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    backend, claim, connect,
     failover::{FAILOVER, make_synchronous, pair},
     lock_batches::claims,
     pgpool::Pgpool,
     prepared::warm_up,
     server_info::findings,
     shared_locks::reader,
-    url,
+    support::{backend, claim, connect, url},
 };
 
 /// Stops the standby, and cancels every wait for it until the requests have ended.

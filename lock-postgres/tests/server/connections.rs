@@ -11,7 +11,10 @@ use lock_postgres::PostgresBackend;
 use sqlx::{Connection, PgConnection};
 use tokio::task::JoinSet;
 
-use crate::{backend, claim, late_answers::LateRelay, options, url};
+use crate::{
+    late_answers::LateRelay,
+    support::{backend, claim, options, url},
+};
 
 const SESSIONS: &str = "FROM pg_stat_activity WHERE usename = 'locks'";
 

@@ -10,7 +10,10 @@ use lock_conformance::{
 use lock_core::backend::{Backend, Claim};
 use lock_postgres::PostgresBackend;
 
-use crate::{backend, claim, prepared::warm_up};
+use crate::{
+    prepared::warm_up,
+    support::{backend, claim},
+};
 
 /// Stops the WAL writer, which would otherwise flush asynchronous commits in the background.
 fn stop_writer(server: &Postgres) {

@@ -7,7 +7,7 @@ use lock_conformance::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::connect;
+use crate::support::connect;
 
 /// Starts a proxy that hangs up on the first message that contains `words`.
 async fn hanging_up(server: &Postgres, words: &'static str) -> Relay {

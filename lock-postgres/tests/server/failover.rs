@@ -12,7 +12,7 @@ use lock_core::{
 use lock_postgres::PostgresBackend;
 use tokio::time::timeout;
 
-use crate::{backend, claim};
+use crate::support::{backend, claim};
 
 pub(crate) const FAILOVER: Promise = Promise::Exclusion(Fault::Failover);
 
@@ -89,14 +89,14 @@ async fn an_asynchronous_standby_may_lack_the_last_locks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_hosts_the_primary_is_used() {
     let primary = Postgres::start(&[]).unwrap();
-    drop(crate::backend(&primary, "polylock").await);
+    drop(crate::support::backend(&primary, "polylock").await);
     let standby = primary.standby().unwrap();
     let hosts = format!("{},{}", standby.address(), primary.address());
-    let backend = crate::connect(&hosts, "target_session_attrs=read-write").await.unwrap();
+    let backend = crate::support::connect(&hosts, "target_session_attrs=read-write").await.unwrap();
     held(&backend, &claim("a")).await;
 
     primary.act(ServerAction::Kill).unwrap();
-    let error = crate::connect(&hosts, "").await.map(drop).unwrap_err();
+    let error = crate::support::connect(&hosts, "").await.map(drop).unwrap_err();
     assert!(error.is_transient() && error.to_string().contains("is read-only"), "{error}");
     standby.sql("SELECT pg_promote()").unwrap();
     held_eventually(&backend, &claim("b")).await;

@@ -9,9 +9,8 @@ use lock_postgres::{PostgresBackend, PostgresOptions};
 use sqlx::{Connection, PgConnection, Row};
 
 use crate::{
-    claim,
     fleet::{self, Firewall},
-    options,
+    support::{claim, options},
 };
 
 fn patient(server: &Postgres) -> PostgresOptions {
@@ -56,7 +55,7 @@ async fn a_candidate_has_two_connections_and_can_lead_on_a_full_server() {
         .unwrap();
     let lock_records = async || {
         let mut backup =
-            PgConnection::connect(&crate::url(server).replace("//locks", "//backup")).await.unwrap();
+            PgConnection::connect(&crate::support::url(server).replace("//locks", "//backup")).await.unwrap();
         sqlx::raw_sql("BEGIN; LOCK polylock.records").execute(&mut backup).await.unwrap();
         backup
     };
@@ -78,7 +77,7 @@ async fn no_setting_leaks_through_a_pooler() {
     let pooler = PgBouncer::start().unwrap();
     let address = pooler.address().to_string();
     for options in [String::new(), format!("listen={address}")] {
-        let backend = crate::connect(&address, &options).await.unwrap();
+        let backend = crate::support::connect(&address, &options).await.unwrap();
         let name = format!("lock {options}");
         held(&backend, &claim(&name)).await;
         drop(busy(&backend, &claim(&name)).await);

@@ -10,7 +10,7 @@ use lock_core::{Locks, Options, backend::Backend};
 use sqlx::{Connection, PgConnection};
 use tokio::time::timeout;
 
-use crate::{backend, url};
+use crate::support::{backend, url};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_waits_until_its_timeout_and_leaves_nothing_on_the_server() {

@@ -4,7 +4,7 @@ use lock_conformance::servers::Postgres;
 use lock_core::backend::Backend;
 
 use crate::{
-    claim, connect,
+    support::{claim, connect},
     unused_names::{self, DAY, lock_and_unlock, use_new_names},
 };
 

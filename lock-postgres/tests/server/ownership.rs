@@ -7,7 +7,7 @@ use lock_conformance::{
 use lock_core::{ErrorKind, backend::Backend};
 use lock_postgres::PostgresBackend;
 
-use crate::{backend, claim, options};
+use crate::support::{backend, claim, options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_created_beside_objects_of_the_same_names() {
@@ -30,7 +30,11 @@ async fn nothing_is_created_beside_objects_of_the_same_names() {
 async fn the_schema_of_a_prisma_url_gets_the_tables() {
     let server = &Postgres::start(&[]).unwrap();
     server.sql("CREATE TABLE orders (id int)").unwrap();
-    held(&crate::connect(&server.address().to_string(), "schema=public").await.unwrap(), &claim("a")).await;
+    held(
+        &crate::support::connect(&server.address().to_string(), "schema=public").await.unwrap(),
+        &claim("a"),
+    )
+    .await;
     assert_eq!(server.sql("SELECT count(owner) FROM public.locks").unwrap(), "1\n");
 }
 

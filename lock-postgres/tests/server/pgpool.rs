@@ -15,10 +15,10 @@ use lock_core::{
 };
 
 use crate::{
-    backend, claim, connect,
     failover::{FAILOVER, make_synchronous},
     lock_batches::{acquire_all, claims, release_all},
     shared_locks::reader,
+    support::{backend, claim, connect},
 };
 
 /// Pgpool-II in front of a primary and its standby. It sends every eligible read to the standby, and caches the result.

@@ -12,9 +12,8 @@ use lock_postgres::PostgresBackend;
 use sqlx::{Connection, PgConnection};
 
 use crate::{
-    backend, claim,
     lock_batches::{acquire_all, at_once, claims, release_all},
-    options, url,
+    support::{backend, claim, options, url},
 };
 
 /// Takes and releases a lock until its connection prepares statements.

@@ -12,7 +12,11 @@ use lock_core::{
 use lock_postgres::{DRIVER, PostgresBackend, PostgresOptions};
 use sqlx::{Connection, PgConnection};
 
-use crate::{claim, connect, options, shared_locks::reader, shares::WITHOUT_SHARES};
+use crate::{
+    shared_locks::reader,
+    shares::WITHOUT_SHARES,
+    support::{claim, connect, options},
+};
 
 const GUEST: &str = "CREATE ROLE guest LOGIN PASSWORD 'secret';";
 
@@ -66,7 +70,7 @@ async fn the_advice_after_an_upgrade_gives_shared_locks() {
     let migration = guest(server).migration();
     server.sql(&format!("{GUEST} SET ROLE locks; {migration} {WITHOUT_SHARES}; {grants}")).unwrap();
     // The schema's owner gets no finding, because its first shared claim would add the missing objects.
-    assert_eq!(findings(&crate::backend(server, "polylock").await).await, []);
+    assert_eq!(findings(&crate::support::backend(server, "polylock").await).await, []);
 
     let backend = PostgresBackend::connect(guest(server)).await.unwrap();
     let error = backend.acquire(&reader("a")).await.unwrap_err().to_string();
@@ -96,7 +100,7 @@ async fn the_advised_grant_is_enough_to_create_the_schema() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_setting_is_fixed_where_it_was_set() {
     let server = &Postgres::start(&[]).unwrap();
-    let backend = crate::backend(server, "polylock").await;
+    let backend = crate::support::backend(server, "polylock").await;
     let role = "ALTER ROLE locks IN DATABASE locks SET";
     server
         .sql(&format!("{role} synchronous_commit = off; {role} default_transaction_read_only = on"))
@@ -131,7 +135,7 @@ async fn a_setting_is_fixed_where_it_was_set() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advice_for_a_standby_gives_the_guarantee() {
     let [primary, _standby] = &crate::failover::pair().await;
-    let backend = crate::backend(primary, "polylock").await;
+    let backend = crate::support::backend(primary, "polylock").await;
     primary
         .sql("ALTER ROLE locks SET statement_timeout = '1h'; ALTER ROLE locks SET synchronous_commit = local")
         .unwrap();
@@ -143,14 +147,17 @@ async fn the_advice_for_a_standby_gives_the_guarantee() {
     crate::failover::make_synchronous(primary).await;
     assert_eq!(findings(&backend).await, []);
     assert!(
-        crate::backend(primary, "polylock").await.guarantees().meets(Promise::Exclusion(Fault::Failover))
+        crate::support::backend(primary, "polylock")
+            .await
+            .guarantees()
+            .meets(Promise::Exclusion(Fault::Failover))
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_archiver_is_not_taken_for_a_standby() {
     let server = &Postgres::start(&[]).unwrap();
-    let backend = crate::backend(server, "polylock").await;
+    let backend = crate::support::backend(server, "polylock").await;
     let programs = server.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'").unwrap();
     let mut archiver = tokio::process::Command::new(format!("{}/pg_receivewal", programs.trim()));
     archiver.args(["--no-loop", "--username=postgres", "--port", &server.address().port().to_string()]);
@@ -177,7 +184,7 @@ async fn a_log_archiver_is_not_taken_for_a_standby() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_to_the_schema_are_reported() {
     let server = &Postgres::start(&[]).unwrap();
-    let backend = crate::backend(server, "polylock").await;
+    let backend = crate::support::backend(server, "polylock").await;
     server.sql("ALTER TABLE polylock.locks SET UNLOGGED").unwrap();
     let found = findings(&backend).await;
     assert!(matches!(&found[..], [one] if one.problem.contains("unlogged")), "{found:#?}");
@@ -232,7 +239,7 @@ async fn the_session_has_the_name_and_the_options_of_the_url() {
 async fn risks_of_later_failures_and_slowdowns_are_reported() {
     let server = &Postgres::start(&[]).unwrap();
     server.act(ServerAction::StepClock(0)).unwrap();
-    let backend = crate::backend(server, "polylock").await;
+    let backend = crate::support::backend(server, "polylock").await;
     held(&backend, &claim("a")).await;
     let only = async |words: &str| {
         let found = findings(&backend).await;
@@ -252,7 +259,7 @@ async fn risks_of_later_failures_and_slowdowns_are_reported() {
     server.act(ServerAction::StepClock(7200)).unwrap();
 
     let begin = async |statements: &'static str| {
-        let mut other = PgConnection::connect(&crate::url(server)).await.unwrap();
+        let mut other = PgConnection::connect(&crate::support::url(server)).await.unwrap();
         sqlx::raw_sql(statements).execute(&mut other).await.unwrap();
         other
     };

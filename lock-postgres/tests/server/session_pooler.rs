@@ -9,7 +9,7 @@ use lock_conformance::{
 use lock_core::backend::{Backend, BackgroundThread, Release, Renewal, Url};
 use tokio::{task::JoinSet, time::timeout};
 
-use crate::claim;
+use crate::support::claim;
 
 /// The size of the pool for the database `by_session`.
 const SESSIONS: usize = 3;

@@ -9,8 +9,8 @@ use lock_postgres::PostgresBackend;
 use tokio::task::JoinSet;
 
 use crate::{
-    options,
     shared_locks::{self, reader, writer},
+    support::options,
 };
 
 /// Reduces the schema to the objects that 0.1.1 created.

@@ -6,7 +6,7 @@ use lock_conformance::servers::{Certificates, Postgres};
 use lock_postgres::{DRIVER, PostgresBackend};
 
 use crate::{
-    options,
+    support::options,
     url_table::{UrlTable, try_url},
 };
 
@@ -237,7 +237,7 @@ async fn pghostaddr_applies_only_if_the_url_has_no_host() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_that_is_a_word_hides_no_cause() {
     let server = &Postgres::start(&[]).unwrap();
-    let options = options(server, "locks", "polylock").connect_timeout(crate::TIMEOUT);
+    let options = options(server, "locks", "polylock").connect_timeout(lock_conformance::support::TIMEOUT);
     for (options, cause) in [
         (options.clone().password("password").tls(), "does not use TLS"),
         (options.clone().password("127.0.0.1"), "password authentication failed"),
