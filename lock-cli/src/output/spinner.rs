@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use lock_core::__private::retry_after;
 use polylock::{Lock, state::ClaimStatus};
 use rustix::termios::tcgetwinsize;
 use tokio::time::{Instant, interval};
@@ -42,8 +43,9 @@ pub(crate) async fn show(lock: &Lock, holders: Option<String>) -> Infallible {
     let look_up = async {
         loop {
             tokio::time::sleep(HOLDER).await;
-            if let Ok(status) = lock.status().await {
-                *lock_holders(&holders) = describe(&status.holders);
+            match lock.status().await {
+                Ok(status) => *lock_holders(&holders) = describe(&status.holders),
+                Err(error) => tokio::time::sleep(retry_after(&error).unwrap_or_default()).await,
             }
         }
     };
@@ -56,7 +58,7 @@ pub(crate) async fn show(lock: &Lock, holders: Option<String>) -> Infallible {
     };
     tokio::select! {
         never = spin(line) => never,
-        never = look_up => never,
+        never = look_up, if is_visible() => never,
     }
 }
 
@@ -75,12 +77,15 @@ pub(crate) async fn during<T: Send>(
     }
 }
 
+fn is_visible() -> bool {
+    !log::is_json()
+        && io::stderr().is_terminal()
+        && env::var_os("TERM").is_some_and(|terminal| terminal != "dumb")
+}
+
 /// Animates the spinner. `line` receives the time waited so far, in whole seconds, and returns the text to show.
 async fn spin(line: impl Fn(Duration) -> String + Send) -> Infallible {
-    if log::is_json()
-        || !io::stderr().is_terminal()
-        || env::var_os("TERM").is_none_or(|terminal| terminal == "dumb")
-    {
+    if !is_visible() {
         return std::future::pending().await;
     }
     let _cleared = Cleared;
