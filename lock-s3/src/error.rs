@@ -292,11 +292,6 @@ impl KeyService {
     }
 }
 
-/// Wraps the error of a source of keys, so that object_store can return it.
-pub(crate) fn store_error(cause: impl StdError + Send + Sync + 'static) -> object_store::Error {
-    object_store::Error::Generic { store: "S3", source: Box::new(cause) }
-}
-
 /// Returns `true` if the store has refused the login itself.
 pub(crate) fn refuses_keys(error: &object_store::Error) -> bool {
     let text = error.to_string();

@@ -1,6 +1,6 @@
 //! The keys in a URL or in the options, whose files may change while locks are held.
 
-use std::sync::Arc;
+use std::{error::Error as StdError, sync::Arc};
 
 use async_trait::async_trait;
 use lock_core::{
@@ -10,7 +10,7 @@ use lock_core::{
 };
 use object_store::{CredentialProvider, aws::AwsCredential};
 
-use crate::{S3Options, error::store_error};
+use crate::S3Options;
 
 /// Reads the password file and the URL file for every request, because every request is a login.
 #[derive(Debug)]
@@ -56,6 +56,11 @@ impl CredentialProvider for GivenKeys {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         self.last.update(self.load().await).map_err(store_error)
     }
+}
+
+/// Wraps the error of a source of keys, so that object_store can return it.
+pub(crate) fn store_error(cause: impl StdError + Send + Sync + 'static) -> object_store::Error {
+    object_store::Error::Generic { store: "S3", source: Box::new(cause) }
 }
 
 /// Presents the session token as a password, so that [`Credentials`] reloads the token when its file changes.

@@ -24,7 +24,7 @@ use object_store::{
 };
 use tokio::time::timeout;
 
-use crate::{error::store_error, timeout::timeout_except_lookups};
+use crate::{given_keys::store_error, timeout::timeout_except_lookups};
 
 /// The least time between two fetches while there are keys to use. Most fetches end in object_store's cache.
 const PAUSE: Duration = Duration::from_secs(1);

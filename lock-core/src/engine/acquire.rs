@@ -152,7 +152,8 @@ impl Engine {
             return Ok(Some(ticket.into_head()));
         }
         let (requests, began) = (&self.requests, self.now());
-        let is_too_long = |first_failure| self.now() >= requests.gives_up_at(settings, began, first_failure);
+        let is_too_long =
+            |first_failure| self.now() >= requests.gives_up_at(settings.lease(), began, first_failure);
         let mut closing = self.closing.subscribe();
         {
             let mut first_place = pin!(ticket.become_head());

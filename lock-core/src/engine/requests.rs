@@ -12,7 +12,6 @@ use std::{
 use tracing::{Instrument, debug_span, warn};
 
 use super::{
-    Settings,
     counters::Counters,
     delivery::Delivery,
     flow::{Flow, Permit, ReleaseIn},
@@ -223,10 +222,10 @@ impl Requests {
         }
     }
 
-    /// Returns when a wait without a deadline gives up on the server. That is one lease after the wait `began`, after
+    /// Returns when a wait without a deadline gives up on the server. That is one `lease` after the wait `began`, after
     /// the `first_failure` of its queue, or after the last answer to any acquire of this client, whichever is latest.
-    pub(crate) fn gives_up_at(&self, settings: &Settings, began: Moment, first_failure: Moment) -> Moment {
-        began.max(first_failure).max(self.flow.last_answer()) + settings.lease()
+    pub(crate) fn gives_up_at(&self, lease: Duration, began: Moment, first_failure: Moment) -> Moment {
+        began.max(first_failure).max(self.flow.last_answer()) + lease
     }
 
     /// Waits until the server has answered no acquire for `length`. Silence before `since` does not count.

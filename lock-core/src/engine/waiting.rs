@@ -285,7 +285,7 @@ impl Waiter {
         } else {
             let (first_failure, began) =
                 (self.head.failed(error.clone(), now), self.head.began.get_or_insert(now));
-            self.deadline.or_else(|| Some(requests.gives_up_at(&self.settings, *began, first_failure)))
+            self.deadline.or_else(|| Some(requests.gives_up_at(self.settings.lease(), *began, first_failure)))
         };
         if deadline.is_some_and(|deadline| now >= deadline) {
             return Next::Return(Err(error));
