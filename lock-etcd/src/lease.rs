@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use lock_core::backend::{Moment, lease_in};
+use lock_core::backend::{Attempt, Busy, Moment, Notification, lease_in};
 
 /// A lease in etcd. Only one claim uses it at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,12 @@ impl Lease {
     /// Returns `true` if a waiter can leave the renewal to its next request, a third of a lease from now.
     pub(crate) fn can_skip_a_renewal(&self) -> bool {
         self.age() <= self.length() * 2 / 5
+    }
+
+    /// Returns a busy answer that makes the waiter ask again after a third of this lease. That request renews the lease,
+    /// so the waiter keeps its place in the queue.
+    pub(crate) fn busy(&self, notification: Option<Notification>) -> Attempt {
+        Attempt::Busy(Busy::new(notification, self.length() / 3))
     }
 
     pub(crate) fn has_expired(&self) -> bool {

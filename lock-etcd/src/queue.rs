@@ -5,11 +5,11 @@
 use std::time::Duration;
 
 use etcd_client::{
-    Compare, CompareOp, GetOptions, GetResponse, KeyValue, PutOptions, SortOrder, SortTarget, Txn, TxnOp,
+    Compare, CompareOp, GetOptions, GetResponse, KeyValue, PutOptions, SortOrder, SortTarget, TxnOp,
     TxnOpResponse, TxnResponse,
 };
 
-use lock_core::backend::Shares;
+use lock_core::backend::{Claim, Renewal, Shares};
 
 use crate::{
     connection::error::{self, Failure},
@@ -37,33 +37,6 @@ pub(crate) enum Enqueued {
 /// Returns the condition that nobody holds the lock or waits for it.
 pub(crate) fn is_empty(keys: &Keys) -> Compare {
     Compare::create_revision(&*keys.queue, CompareOp::Equal, 0).with_prefix()
-}
-
-/// Builds a transaction that creates the key of a claim that shares the lock.
-///
-/// `present` must contain all keys of the queue. Returns `None` if the claim has no key yet and its shares do
-/// not fit beside the others.
-///
-/// The transaction writes nothing if a key has joined the queue since `present` was read.
-pub(crate) fn enqueue_if_it_fits(
-    keys: &Keys,
-    value: String,
-    lease: Lease,
-    present: &GetResponse,
-) -> Result<Option<Txn>, Failure> {
-    let revision = present.header().ok_or_else(error::unexpected_answer)?.revision();
-    let exists = present.kvs().iter().any(|key| key.key() == keys.own.as_bytes());
-    let wanted = present.kvs().iter().map(KeyValue::key).chain([keys.own.as_bytes()]).map(keys::shares);
-    if !exists && !Shares::fit(wanted) {
-        present.kvs().iter().try_for_each(require_lease)?;
-        return Ok(None);
-    }
-    let is_unchanged = Compare::create_revision(&*keys.queue, CompareOp::Less, revision + 1).with_prefix();
-    let request = Txn::new()
-        .when([Compare::create_revision(&*keys.own, CompareOp::Equal, 0), is_unchanged])
-        .and_then([put(&keys.own, value, lease)])
-        .or_else(own_and_holder(keys));
-    Ok(Some(request))
 }
 
 /// Reads the answer to a transaction that tries to create the claim's key.
@@ -162,13 +135,25 @@ pub(crate) fn require_lease(key: &KeyValue) -> Result<(), Failure> {
     if key.lease() == 0 { Err(error::key_without_lease(key.key())) } else { Ok(()) }
 }
 
+/// Returns an error if somebody has replaced the claim's key with one that has another lease.
+pub(crate) fn require_own_lease(own: &KeyValue, lease: Lease) -> Result<(), Failure> {
+    if own.lease() == lease.id { Ok(()) } else { Err(error::key_overwritten(own.key())) }
+}
+
+/// Returns the result of a renewal that has found the claim's key, and has kept this lease alive.
+pub(crate) fn renewal(own: &KeyValue, lease: Lease) -> Renewal {
+    let is_evicted = StoredClaim::parse(own.value()).is_some_and(|value| value.is_evicted);
+    if is_evicted { Renewal::Evicted } else { Renewal::Kept(lease.into()) }
+}
+
 /// Returns reads of the claim's key and the holder's key, which show why a transaction did not create a key.
 pub(crate) fn own_and_holder(keys: &Keys) -> [TxnOp; 2] {
     [TxnOp::get(&*keys.own, None), TxnOp::get(&*keys.queue, Some(holder()))]
 }
 
-pub(crate) fn put(key: &str, value: String, lease: Lease) -> TxnOp {
-    TxnOp::put(key, value, Some(PutOptions::new().with_lease(lease.id)))
+/// Returns an operation that stores the claim under this key.
+pub(crate) fn put_claim(key: &str, claim: &Claim, lease: Lease) -> TxnOp {
+    TxnOp::put(key, StoredClaim::new(claim, lease).to_string(), Some(PutOptions::new().with_lease(lease.id)))
 }
 
 pub(crate) fn newest_two() -> GetOptions {

@@ -1,7 +1,10 @@
 use etcd_client::{Compare, Txn, TxnOp, TxnOpResponse, TxnResponse};
-use lock_core::{Result, backend::Batch};
+use lock_core::{
+    Result,
+    backend::{Batch, Batched, Claim},
+};
 
-use super::txn_limit::TxnLimit;
+use super::{Requests, txn_limit::TxnLimit};
 use crate::{
     connection::{
         error::{self, Failure},
@@ -9,7 +12,7 @@ use crate::{
     },
     keys::Keys,
     lease::Lease,
-    queue,
+    queue::{self, Enqueued},
 };
 
 /// Acquires or releases many uncontended locks in one transaction.
@@ -40,6 +43,48 @@ enum Kind {
     Release,
 }
 
+impl Requests {
+    /// Takes a free lock together with concurrent claims. Calls `alone` if there are none, or if the lock is taken.
+    pub(crate) async fn acquire_in_batch_or<F>(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        lease: Lease,
+        alone: impl FnOnce() -> F,
+    ) -> Result<Enqueued, Failure>
+    where
+        F: Future<Output = Result<Enqueued, Failure>>,
+    {
+        // `_turn` keeps a permit while this claim sends its own request, so that concurrent claims form a batch.
+        let mut _turn = None;
+        if claim.fresh {
+            let joined = self.batches().join(claim, || Write::acquire(claim, keys, lease));
+            match joined.await.map_err(error::batch_failed)? {
+                Batched::Answered(created) => return Ok(Enqueued::Uncontended(created)),
+                Batched::Alone(turn) => _turn = Some(turn),
+            }
+        }
+        alone().await
+    }
+
+    /// Deletes an uncontended key together with concurrent claims, or else calls `alone`. Returns `true` if the key
+    /// existed.
+    pub(crate) async fn release_in_batch_or<F>(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+        alone: impl FnOnce() -> F,
+    ) -> Result<bool, Failure>
+    where
+        F: Future<Output = Result<bool, Failure>>,
+    {
+        match self.batches().join(claim, || Write::release(keys)).await.map_err(error::batch_failed)? {
+            Batched::Answered(_) => Ok(true),
+            Batched::Alone(_turn) => alone().await,
+        }
+    }
+}
+
 impl Transactions {
     pub(crate) fn new(rpc: Rpc) -> Self {
         Self { rpc, limit: TxnLimit::new() }
@@ -48,14 +93,14 @@ impl Transactions {
 
 impl Write {
     /// Creates the uncontended key if the queue is empty.
-    pub(crate) fn acquire(keys: &Keys, value: String, lease: Lease) -> Self {
+    fn acquire(claim: &Claim, keys: &Keys, lease: Lease) -> Self {
         let (conditions, operation) =
-            (vec![queue::is_empty(keys)], queue::put(&keys.uncontended, value, lease));
+            (vec![queue::is_empty(keys)], queue::put_claim(&keys.uncontended, claim, lease));
         Self { kind: Kind::Acquire, queue: keys.queue.clone(), conditions, operation }
     }
 
     /// Deletes the uncontended key if it belongs to the claim.
-    pub(crate) fn release(keys: &Keys) -> Self {
+    fn release(keys: &Keys) -> Self {
         let (conditions, operation) =
             (queue::has_uncontended(keys).into(), TxnOp::delete(&*keys.uncontended, None));
         Self { kind: Kind::Release, queue: keys.queue.clone(), conditions, operation }

@@ -1,12 +1,17 @@
 use std::{collections::HashMap, time::Duration};
 
+use etcd_client::KeyValue;
 use lock_core::{
-    Name,
-    backend::{Claim, Moment, Mutex, Owner},
+    FencingToken, Name,
+    backend::{Claim, Grant, Moment, Mutex, Owner},
 };
 
 use super::notifications::queue_view::Blocker;
-use crate::lease::Lease;
+use crate::{
+    connection::error::{self, Failure},
+    keys::Keys,
+    lease::Lease,
+};
 
 /// How many claims must accumulate before the claims with expired leases are removed.
 const MIN_SWEEP: usize = 1024;
@@ -27,30 +32,52 @@ struct Remembered {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClaimState {
     pub(crate) lease: Lease,
-    /// The revision that created the key, or `None` until the server has confirmed the creation.
-    pub(crate) created: Option<i64>,
-    /// Whether the key is [`Keys::uncontended`](crate::keys::Keys::uncontended).
-    pub(crate) is_uncontended: bool,
+    pub(crate) key: OwnKey,
     /// Whether a request to create the key was abandoned. Such a request can take effect for as long as the lease
     /// exists, so the lease must be revoked rather than reused for another claim.
     pub(crate) in_doubt: bool,
     /// When the server was last asked for the claim's position in the queue.
     pub(crate) position_read: Moment,
-    /// Whether the claim was granted the lock.
-    pub(crate) is_held: bool,
+}
+
+/// What is known about a claim's key. The number is the revision that created the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OwnKey {
+    /// The server has not confirmed that the key exists.
+    Requested,
+    /// The claim's own key is in the queue, and has not been granted the lock.
+    Queued(i64),
+    /// The claim's own key has been granted the lock.
+    Granted(i64),
+    /// The claim has the [uncontended key](Keys::uncontended), which is always the oldest.
+    Uncontended(i64),
+}
+
+impl OwnKey {
+    /// Describes a key of the claim that was read from the server.
+    pub(crate) fn found(keys: &Keys, key: &KeyValue) -> Self {
+        let kind = if keys.is_uncontended(key) { Self::Uncontended } else { Self::Queued };
+        kind(key.create_revision())
+    }
+
+    pub(crate) fn created(self) -> Option<i64> {
+        match self {
+            Self::Requested => None,
+            Self::Queued(created) | Self::Granted(created) | Self::Uncontended(created) => Some(created),
+        }
+    }
 }
 
 impl ClaimState {
     /// Returns the state of a claim whose key is about to be created with this lease.
     pub(crate) fn new(lease: Lease) -> Self {
-        Self {
-            lease,
-            created: None,
-            is_uncontended: false,
-            in_doubt: false,
-            position_read: Moment::now(),
-            is_held: false,
-        }
+        Self { lease, key: OwnKey::Requested, in_doubt: false, position_read: Moment::now() }
+    }
+
+    /// Returns the grant for a claim that holds the lock.
+    pub(crate) fn grant(&self) -> Result<Grant, Failure> {
+        let created = self.key.created().and_then(|created| u64::try_from(created).ok());
+        Ok(Grant::new(FencingToken::new(created.ok_or_else(error::unexpected_answer)?), self.lease.into()))
     }
 
     /// Returns the time since the server was last asked for the claim's position.
@@ -62,6 +89,11 @@ impl ClaimState {
 impl Claims {
     pub(crate) fn get(&self, claim: &Claim) -> Option<ClaimState> {
         self.0.lock().claims.get(&key(claim)).map(|(state, _)| *state)
+    }
+
+    /// Returns the claim's state and the revision that created its key, if the key is known to have been created.
+    pub(crate) fn with_key(&self, claim: &Claim) -> Option<(ClaimState, i64)> {
+        self.get(claim).and_then(|state| Some((state, state.key.created()?)))
     }
 
     pub(crate) fn set(&self, claim: &Claim, state: ClaimState) {

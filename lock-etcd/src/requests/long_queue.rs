@@ -7,16 +7,46 @@
 //! A blocker only decides when the claim looks at the queue. Its deletion never grants the lock. If somebody deletes
 //! the claim's own key, the claim notices that only at its periodic read, about once per lease.
 
-use lock_core::backend::{Claim, Notification};
+use std::ops::ControlFlow;
+
+use lock_core::backend::{Attempt, Claim, Notification};
 
 use super::{
     Requests,
+    claims::OwnKey,
     notifications::queue_view::{Blocker, Position},
-    position::QueuePosition,
+    position::{QueuePosition, QueueWatch, WaitersLease},
 };
-use crate::{connection::error::Failure, keys::Keys, lease::Lease};
+use crate::{connection::error::Failure, keys::Keys};
 
 impl Requests {
+    /// Begins an acquire. Returns a busy answer if the claim is still at the back of a long queue, and otherwise the
+    /// view with which the claim looks at the queue.
+    pub(crate) async fn resume_waiting(
+        &self,
+        claim: &Claim,
+        keys: &Keys,
+    ) -> Result<ControlFlow<Attempt, QueueWatch>, Failure> {
+        // Subscribe first if the queue is already watched. A subscription that exists before the claim's key is created
+        // is certain to report all older keys.
+        let mut subscription = if claim.queue { self.subscriptions.existing(&keys.queue) } else { None };
+        let mut is_due = self.claims.get(claim).is_some();
+        if is_due
+            && claim.queue
+            && let Some(blocker) = self.claims.blocker(claim)
+        {
+            if let Some(busy) = self.stay_behind(claim, keys, blocker).await? {
+                return Ok(ControlFlow::Break(busy));
+            }
+            subscription = self.subscriptions.subscribe(&keys.queue).await?;
+            // A repeated request normally renews the lease. Skip that renewal if possible, so that it does not delay
+            // the hand-over.
+            is_due = self.claims.get(claim).is_some_and(|state| !state.lease.can_skip_a_renewal());
+        }
+        let lease = if is_due { WaitersLease::DueForRenewal } else { WaitersLease::Recent };
+        Ok(ControlFlow::Continue(QueueWatch { subscription, lease }))
+    }
+
     /// Watches only `blocker`, a key a few places ahead of the claim, instead of the whole queue. Returns `None` if
     /// that key is already deleted or cannot be watched.
     pub(crate) async fn watch_blocker(
@@ -42,19 +72,20 @@ impl Requests {
 
     /// Keeps the claim in the queue while it watches only `blocker`, a key a few places ahead. Returns `None` if the
     /// claim must look at the whole queue again.
-    pub(crate) async fn stay_behind(
+    async fn stay_behind(
         &self,
         claim: &Claim,
         keys: &Keys,
         blocker: Blocker,
-    ) -> Result<Option<(Notification, Lease)>, Failure> {
-        if let Some(state) = self.claims.get(claim).filter(|state| !state.is_held)
-            && let Some(created) = state.created
+    ) -> Result<Option<Attempt>, Failure> {
+        if let Some(state) = self.claims.get(claim)
+            && let OwnKey::Queued(created) = state.key
             && let Some(notification) = self.watch_blocker(claim, keys, blocker).await?
-            && let Some(QueuePosition::Behind(state, _)) =
-                self.keep_position(claim, keys, created, state, || Position::Behind, true).await?
+            && let QueuePosition::Behind(lease, _) = self
+                .keep_position(claim, keys, created, state, || Position::Behind, WaitersLease::DueForRenewal)
+                .await?
         {
-            return Ok(Some((notification, state.lease)));
+            return Ok(Some(lease.busy(Some(notification))));
         }
         self.claims.set_blocker(claim, None);
         Ok(None)

@@ -1,8 +1,15 @@
 //! The state and the steps behind [the algorithm](crate::algorithm), and all other requests of a backend.
+//!
+//! - `claims` remembers each claim's key and lease, and `lease_pool` recycles leases.
+//! - `creation` and `shares` help to create a key, `position` checks its place, and `release` cleans up after it.
+//! - `notifications` watches queues, and `long_queue` limits what a waiter at the back watches.
+//! - `batches` and `renewals` combine the requests of many locks.
+//! - `unknown_claims` takes over the keys that this client does not know.
 
-pub(crate) mod batches;
+mod batches;
 pub(crate) mod claims;
-pub(crate) mod eviction;
+pub(crate) mod creation;
+mod eviction;
 mod inspection;
 pub(crate) mod lease_pool;
 mod long_queue;
@@ -10,14 +17,16 @@ pub(crate) mod notifications;
 pub(crate) mod position;
 mod records;
 mod release;
-pub(crate) mod renewals;
+mod renewals;
+mod shares;
 mod txn_limit;
+mod unknown_claims;
 
 use std::sync::Arc;
 
 use lock_core::{
     Result,
-    backend::{BackgroundThread, Batches, Claim, Connections},
+    backend::{BackgroundThread, Batches, Claim, Connections, Renewal},
 };
 
 use self::{
@@ -81,7 +90,7 @@ impl Requests {
 
     pub(crate) fn keys(&self, claim: &Claim) -> Keys {
         Keys {
-            created: self.claims.get(claim).and_then(|state| state.created),
+            created: self.claims.get(claim).and_then(|state| state.key.created()),
             ..self.options.prefix.keys(claim)
         }
     }
@@ -91,5 +100,11 @@ impl Requests {
         if let Some(state) = self.claims.remove(claim) {
             self.leases.revoke(state.lease);
         }
+    }
+
+    /// Forgets a claim that a renewal has not found.
+    pub(crate) fn forget_lost(&self, claim: &Claim) -> Renewal {
+        self.forget(claim);
+        Renewal::Lost
     }
 }

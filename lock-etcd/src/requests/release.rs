@@ -3,14 +3,14 @@
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp};
 use lock_core::backend::Claim;
 
-use super::Requests;
+use super::{Requests, claims::OwnKey};
 use crate::{connection::error::Failure, keys::Keys, queue};
 
 impl Requests {
     /// Forgets a claim whose key is gone, and recycles or revokes its lease. Returns `false` if the claim is unknown.
     pub(crate) async fn end_lease(&self, claim: &Claim, had_key: bool) -> Result<bool, Failure> {
         let Some(state) = self.claims.get(claim) else { return Ok(false) };
-        if state.in_doubt || state.created.is_none() {
+        if state.in_doubt || state.key == OwnKey::Requested {
             // A request to create the key may still be in flight. Revoking the lease makes that request fail.
             self.rpc().revoke(state.lease.id).await?;
         } else if had_key {

@@ -13,12 +13,17 @@ use std::{
 use etcd_client::{GetResponse, Txn, TxnOp, TxnOpResponse};
 use lock_core::{
     Result,
-    backend::{Batch, Moment},
+    backend::{Batch, Batched, Claim, Moment, round_trip_done},
 };
 
-use super::txn_limit::TxnLimit;
+use super::{
+    Requests,
+    claims::{ClaimState, OwnKey},
+    txn_limit::TxnLimit,
+};
 use crate::{
     connection::{
+        error::Failure,
         keep_alive::{Answer, KeepAlives},
         rpc::Rpc,
     },
@@ -38,8 +43,8 @@ pub(crate) struct Renewals {
 
 /// A claim that holds its lock.
 pub(crate) struct Holder {
-    pub(crate) key: String,
-    pub(crate) lease: Lease,
+    key: String,
+    lease: Lease,
 }
 
 /// The result of a batch for one claim.
@@ -48,6 +53,33 @@ pub(crate) enum Renewed {
     Yes(Lease, GetResponse),
     /// The keep-alive was late or has failed, so the claim must renew alone.
     Unconfirmed,
+}
+
+impl Requests {
+    /// Renews a holder's lease and reads its key together with concurrent holders, or else calls `alone`. Returns the
+    /// lease unless it has expired, and the result of the read.
+    pub(crate) async fn renew_in_batch_or<F>(
+        &self,
+        claim: &Claim,
+        key: &str,
+        state: ClaimState,
+        alone: impl FnOnce() -> F,
+    ) -> Result<(Option<Lease>, GetResponse)>
+    where
+        F: Future<Output = Result<(Option<Lease>, GetResponse), Failure>>,
+    {
+        // `_turn` keeps a permit while this claim sends its own request, so that concurrent claims form a batch.
+        let mut _turn = None;
+        if matches!(state.key, OwnKey::Uncontended(_) | OwnKey::Granted(_)) && !state.lease.needs_check {
+            match self.renewals().join(claim, || Holder { key: key.into(), lease: state.lease }).await? {
+                Batched::Answered(Renewed::Yes(lease, read)) => return Ok((Some(lease), read)),
+                Batched::Answered(Renewed::Unconfirmed) => round_trip_done(),
+                Batched::Alone(turn) => _turn = Some(turn),
+            }
+        }
+        // Boxing this future saves memory in the renewals that are waiting for a batch.
+        Ok(Box::pin(alone()).await?)
+    }
 }
 
 impl Renewals {
