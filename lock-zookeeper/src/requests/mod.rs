@@ -2,19 +2,21 @@
 //!
 //! [`algorithm`](crate::algorithm) implements acquire, renew and release on top of these modules:
 //!
+//! - `sessions` opens and replaces sessions, and `heartbeat` proves that one is alive.
 //! - `claims` tracks the state and the lease of each claim, and `cleanup` deletes the claims that nobody renews.
-//! - `nodes` finds and deletes a claim's node, and `notifications` watches the nodes ahead of it.
-//! - `heartbeat` proves that the session is alive.
-//! - `batch` creates or deletes the nodes of many claims at once.
+//! - `creation` helps to create a claim's node, `nodes` finds and deletes it, and `notifications` watches those ahead.
+//! - `repeats` continues from earlier requests of a claim, and `shares` has the steps for shared claims.
+//! - `batches` creates or deletes the nodes of many claims at once.
 //! - `new_names` guesses whether a lock's node (its *directory*) is missing, `parents` creates the nodes above, and
 //!   `directories` chooses the empty directories to delete.
 //!
 //! In addition, `inspection` reads the queues of locks, and `records` reads and writes their records.
 
 pub(crate) mod answers;
-pub(crate) mod batches;
+mod batches;
 pub(crate) mod claims;
 mod cleanup;
+pub(crate) mod creation;
 mod directories;
 mod heartbeat;
 mod inspection;
@@ -24,8 +26,10 @@ mod notifications;
 mod parents;
 pub(crate) mod predecessor;
 mod records;
+mod repeats;
 mod session_ids;
 pub(crate) mod sessions;
+mod shares;
 
 use std::{
     sync::{Arc, atomic::AtomicBool},

@@ -1,8 +1,8 @@
 //! Notifies a waiting claim when it reaches the front of the queue.
 
-use std::{collections::HashMap, pin::Pin, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
-use lock_core::backend::Notification;
+use lock_core::backend::{Attempt, Busy, Claim, Notification};
 use tokio::sync::Mutex;
 use zookeeper_client::Error;
 
@@ -17,10 +17,13 @@ use crate::{
     queue::{self, Position, entry::QueueEntry},
 };
 
-/// Resolves when a queue has changed.
-type QueueChange = Pin<Box<dyn Future<Output = ()> + Send>>;
-
 impl Session {
+    /// Returns a busy answer that makes the waiter ask again after a third of its lease, so that its node is not
+    /// deleted.
+    pub(crate) fn busy(&self, notification: Option<Notification>, claim: &Claim) -> Attempt {
+        Attempt::Busy(Busy::new(notification, claim.lease.min(self.lease) / 3))
+    }
+
     /// Returns a notification that resolves when the claim should ask again. If the watches prove that the claim is now
     /// first, the notification carries a grant with the lease that the claim had while waiting.
     pub(crate) fn notification(
@@ -48,65 +51,15 @@ impl Session {
         })
     }
 
-    /// Returns a notification that resolves when a shared claim should ask again, or `None` if it should ask now.
-    ///
-    /// A claim behind a writer watches only that writer. Any other claim watches the whole queue, because deleting any
-    /// earlier node may free enough shares.
-    pub(crate) async fn watch_queue(
-        self: Arc<Self>,
-        entry: &Arc<QueueEntry>,
-        node: &Arc<Node>,
-        children: &[String],
-    ) -> Result<Option<Notification>, Error> {
-        if let Some(writer) = queue::writer_ahead(children, node.name()) {
-            let Some(mut writer) = Watch::set(&self.connection(), &entry.sibling(writer)).await? else {
-                return Ok(None);
-            };
-            return Ok(Some(Box::pin(async move {
-                writer.changed().await;
-                None
-            })));
-        }
-        let (entry, node) = (entry.clone(), node.clone());
-        let Some(mut change) = self.watch_if_behind(&entry, &node).await? else { return Ok(None) };
-        Ok(Some(Box::pin(async move {
-            loop {
-                change.await;
-                change = self.watch_if_behind(&entry, &node).await.ok()??;
-            }
-        })))
-    }
-
-    /// Returns a future that resolves when the queue changes or the connection is replaced. Returns `None` if the claim
-    /// does not have to wait.
-    async fn watch_if_behind(&self, entry: &QueueEntry, node: &Node) -> Result<Option<QueueChange>, Error> {
-        let connection = self.connection();
-        let (children, watcher) = match connection.list_and_watch_children(entry.directory()).await {
-            Err(Error::NoNode) => return Ok(None),
-            answer => answer?,
-        };
-        let position = self.position(entry, node, &children).await?;
-        if !matches!(position, Some(Position::Behind { .. })) {
-            return Ok(None);
-        }
-        let changed = async move {
-            tokio::select! {
-                () = connection.replaced() => {}
-                _ = watcher.changed() => {}
-            }
-        };
-        Ok(Some(Box::pin(changed)))
-    }
-
     /// Watches the claim's node and the two nodes ahead of it, in one round trip. Returns `None` if the predecessor or
     /// the claim's node has already been deleted.
     pub(crate) async fn watch_predecessor(
-        &self,
-        entry: &QueueEntry,
-        node: &Node,
+        self: &Arc<Self>,
+        entry: &Arc<QueueEntry>,
+        node: &Arc<Node>,
         name: &str,
         second: Option<&str>,
-    ) -> Result<Option<SharedPredecessor>, AcquireError> {
+    ) -> Result<Option<Notification>, AcquireError> {
         let client = self.connection();
         let own = (!self.claims.is_unchanged(entry)).then(|| Watch::set(&client, &node.path));
         let predecessor = Watch::set(&client, &entry.sibling(name));
@@ -134,7 +87,7 @@ impl Session {
         }
         let predecessor = Arc::new(Mutex::new(predecessor));
         self.claims.set_predecessor(entry, predecessor.clone());
-        Ok(Some(predecessor))
+        Ok(Some(self.clone().notification(predecessor, entry.clone(), node.clone())))
     }
 
     /// Lists the queue again, and watches the node that is now ahead of the predecessor. Returns `false` if the
