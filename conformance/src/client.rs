@@ -49,9 +49,9 @@ impl Client {
     pub(crate) async fn acquire_within(
         &self,
         name: &Name,
-        patience: Duration,
+        time_limit: Duration,
     ) -> lock_core::Result<Option<Held>> {
-        let guard = self.lock(name).acquire_within(patience).await?;
+        let guard = self.lock(name).acquire_within(time_limit).await?;
         Ok(guard.map(|guard| Held::new(guard, &self.history)))
     }
 }

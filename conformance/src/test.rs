@@ -202,7 +202,7 @@ impl Test {
     }
 
     /// Connects a client whose leases are long enough to survive a short stall of the machine.
-    pub(crate) async fn steady_client(&self) -> Result<Client, Failure> {
+    pub(crate) async fn stall_proof_client(&self) -> Result<Client, Failure> {
         let ttl = self.ttls(6.0).max(Duration::from_secs(4));
         self.client_with(Options::default().with_ttl(ttl).with_request_timeout(ttl)).await
     }

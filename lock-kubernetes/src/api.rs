@@ -38,7 +38,7 @@ pub(crate) struct Api {
     /// valid certificate.
     logins: Logins,
     /// How long a throttled request may be repeated if the engine sets no timeout, as while connecting.
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Api {
@@ -47,9 +47,9 @@ impl Api {
         pool: Option<Arc<Pool>>,
         namespace: String,
         access: Arc<Access>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Self {
-        Self { client, pool, namespace, access, logins: Logins::default(), patience }
+        Self { client, pool, namespace, access, logins: Logins::default(), time_limit }
     }
 
     /// Records that the server has accepted the credentials, so that a later refusal is not final.
@@ -81,7 +81,7 @@ impl Api {
             let answer = Answer::read(self.send(method.clone(), path, body).await?).await?;
             let Some(delay) = answer.retry_after.filter(|_| retries < MAX_RETRIES) else { return Ok(answer) };
             let time_left =
-                round_trip_time_left().unwrap_or_else(|| self.patience.saturating_sub(began.elapsed()));
+                round_trip_time_left().unwrap_or_else(|| self.time_limit.saturating_sub(began.elapsed()));
             if delay + sent.elapsed() >= time_left {
                 return Ok(answer);
             }

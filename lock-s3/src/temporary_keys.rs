@@ -30,7 +30,7 @@ use crate::{given_keys::store_error, timeout::timeout_except_lookups};
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long the request that starts a fetch waits for it before it uses the last keys.
-const PATIENCE: Duration = Duration::from_millis(250);
+const FETCH_WAIT: Duration = Duration::from_millis(250);
 
 type Fetch = Shared<BoxFuture<'static, Result<Arc<AwsCredential>, Arc<object_store::Error>>>>;
 
@@ -92,7 +92,7 @@ impl CredentialProvider for TemporaryKeys {
             }
         };
         match last {
-            Some(last) => Ok(timeout(PATIENCE, fetch).await.ok().and_then(Result::ok).unwrap_or(last)),
+            Some(last) => Ok(timeout(FETCH_WAIT, fetch).await.ok().and_then(Result::ok).unwrap_or(last)),
             None => fetch.await.map_err(store_error),
         }
     }

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 import polylock
-from support import PASSWORD, PATIENCE, Server, free_port, running, until
+from support import PASSWORD, TIMEOUT, Server, free_port, running, until
 
 # A slow machine must not look like a server that does not answer.
 OPTIONS = "request_timeout=60s&connect_timeout=60s"
@@ -121,6 +121,6 @@ def no_hang() -> Iterator[None]:
         pytest.fail("the test hangs")
 
     signal.signal(signal.SIGALRM, fail)
-    signal.alarm(2 * PATIENCE)
+    signal.alarm(2 * TIMEOUT)
     yield
     signal.alarm(0)

@@ -19,13 +19,13 @@ T = TypeVar("T")
 
 PASSWORD = "s3cr3t-of-the-test"
 PROGRAMS = Path(sys.executable).parent
-PATIENCE = 120
+TIMEOUT = 120
 """The tests' timeout in seconds. Only a failing test waits this long."""
 
 
 def until(condition: Callable[[], T]) -> T:
     """Waits until the condition returns something true, and returns that."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
         assert time.monotonic() < deadline, "the condition never came true"
         time.sleep(0.05)
@@ -72,7 +72,7 @@ class Server:
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = ["polylock", *arguments]
-        return subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=PATIENCE)
+        return subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=TIMEOUT)
 
     def json(self, *arguments: str) -> Any:
         result = self.command(*arguments, "--json")
@@ -115,7 +115,7 @@ class Server:
         command = ["python", "-u", "-c", _PRELUDE + textwrap.dedent(source), name]
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         with running(*command, env=self.environment, cwd="/", **pipes) as process:
-            printed, errors = process.communicate(timeout=PATIENCE)
+            printed, errors = process.communicate(timeout=TIMEOUT)
         assert (process.returncode, errors) == (0, "")
         return printed
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 import polylock
 from polylock.testing import Memory
-from support import PATIENCE, wrap_tasks
+from support import TIMEOUT, wrap_tasks
 
 TICK = 0.002
 """Pauses only vary the order of events. No assertion depends on their length."""
@@ -83,7 +83,7 @@ class Program:
             self.locks.close()
 
     async def until(self, condition: Callable[[], bool], fault: str) -> None:
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while not self.faults and not condition():
             assert time.monotonic() < deadline, fault
             await asyncio.sleep(TICK)
@@ -210,7 +210,7 @@ def through(helper: Helper, blocking: Callable[[], Any], asynchronous: Any) -> A
         case "none":
             return asynchronous()
         case "wait_for":
-            return asyncio.wait_for(asynchronous(), PATIENCE)
+            return asyncio.wait_for(asynchronous(), TIMEOUT)
         case "shield":
             return asyncio.shield(asynchronous())
         case "to_thread":

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 
 import polylock
-from support import PASSWORD, PATIENCE, Server, examples, lines, running, until
+from support import PASSWORD, TIMEOUT, Server, examples, lines, running, until
 
 
 @pytest.fixture
@@ -26,7 +26,7 @@ def folder(tmp_path: Path) -> Path:
 
 def python(server: Server, folder: Path, *arguments: str) -> str:
     command = ["python", *arguments]
-    return subprocess.check_output(command, cwd=folder, env=server.environment, text=True, timeout=PATIENCE)
+    return subprocess.check_output(command, cwd=folder, env=server.environment, text=True, timeout=TIMEOUT)
 
 
 def test_the_examples_run_without_rust(postgres: Server, folder: Path) -> None:
@@ -67,11 +67,11 @@ def test_fastapi(redis: Server, folder: Path) -> None:
         url = f"http://127.0.0.1:{listener.getsockname()[1]}/orders/7/charge"
         client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         with running(*command, cwd=folder, env=redis.environment, pass_fds=[listener.fileno()]):
-            with client.open(url, b"", PATIENCE) as answer:
+            with client.open(url, b"", TIMEOUT) as answer:
                 assert re.fullmatch(rb'\{"token":\d+\}', answer.read())
             holder = polylock.connect(redis.url).lock("orders/7")
             with holder, pytest.raises(urllib.error.HTTPError, match="409") as raised:
-                client.open(url, b"", PATIENCE)
+                client.open(url, b"", TIMEOUT)
             raised.value.close()
 
 
@@ -103,7 +103,7 @@ def test_term_lets_the_job_of_fastapi_finish_in_time(
         until(lambda: "running on" in log.read_text())
         app.terminate()
         until(lambda: any("application shutdown" in line for line in lines(log)))
-        assert app.communicate("\n", PATIENCE)[0] == ""
+        assert app.communicate("\n", TIMEOUT)[0] == ""
     assert "shutdown complete" in log.read_text() and redis.holders(name) == []
     assert (redis.outcomes(name) == ["done"]) == finishes
 
@@ -116,7 +116,7 @@ def test_the_tests_of_a_user_need_no_server_and_no_socket(folder: Path) -> None:
 def test_celery(redis: Server, folder: Path) -> None:
     environment = {**redis.environment, "CELERY_BROKER_URL": redis.url.split("?")[0] + "/1"}
     send = "import tasks; tasks.sync_account.delay(7); tasks.send_digest.delay(); tasks.send_digest.delay()"
-    subprocess.run(["python", "-c", send], cwd=folder, env=environment, check=True, timeout=PATIENCE)
+    subprocess.run(["python", "-c", send], cwd=folder, env=environment, check=True, timeout=TIMEOUT)
     log = folder / "log"
     log.touch()
     arguments = ["--app=tasks", "worker", "--concurrency=2", "--loglevel=INFO", "--logfile=log"]

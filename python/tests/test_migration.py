@@ -14,7 +14,7 @@ from redis import Redis
 from redis.exceptions import LockError
 
 import polylock
-from support import PATIENCE, Server
+from support import TIMEOUT, Server
 
 PAGE = Path(__file__).parents[2] / "docs/migrating.md"
 VERSIONS = ["old", "both", "new"]
@@ -64,10 +64,10 @@ def test_flock_is_excluded_only_by_taking_both_locks(tmp_path: Path, holder: str
 
     def contend() -> int:
         command = [*without_waiting(contender), "true"]
-        return subprocess.run(command, env=server.environment, timeout=PATIENCE).returncode
+        return subprocess.run(command, env=server.environment, timeout=TIMEOUT).returncode
 
     with server.start(*without_waiting(holder), "sh", "-c", "echo held; cat") as process:
         assert process.stdout.readline() == "held\n"
         assert contend() == (75 if "both" in (holder, contender) else 0)
-        process.communicate(timeout=PATIENCE)
+        process.communicate(timeout=TIMEOUT)
     assert (process.returncode, contend()) == (0, 0)

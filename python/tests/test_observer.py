@@ -3,7 +3,7 @@ import threading
 import pytest
 
 import polylock
-from support import PATIENCE, until
+from support import TIMEOUT, until
 
 
 def test_the_observer_is_told_of_locks_and_jobs(redis, name):
@@ -14,7 +14,7 @@ def test_the_observer_is_told_of_locks_and_jobs(redis, name):
         with pytest.raises(polylock.Busy):
             locks.lock(name, wait=0).acquire()
     with pytest.raises(polylock.LockLost), locks.lock(name, max_hold=0.5) as guard:
-        guard.sleep(PATIENCE)
+        guard.sleep(TIMEOUT)
     with pytest.raises(OSError), locks.once(name, key="v1"):
         raise OSError("no paper")
     until(lambda: len(events) == 8)
@@ -27,7 +27,7 @@ def test_an_observer_that_hangs_or_raises_costs_no_lock(redis, name, caplog):
     go_on, events = threading.Event(), []
 
     def observer(event):
-        go_on.wait(PATIENCE)
+        go_on.wait(TIMEOUT)
         events.append(event)
         raise ZeroDivisionError
 

@@ -16,20 +16,20 @@ from asgiref.sync import async_to_sync, sync_to_async
 
 import polylock
 from polylock.testing import Memory
-from support import PATIENCE, Server, examples, until
+from support import TIMEOUT, Server, examples, until
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
 
 HELPERS: dict[str, Callable[..., Any]] = {
     "direct": lambda lock, **options: lock.acquire_async(**options),
-    "wait_for": lambda lock, **options: asyncio.wait_for(lock.acquire_async(**options), PATIENCE),
+    "wait_for": lambda lock, **options: asyncio.wait_for(lock.acquire_async(**options), TIMEOUT),
     "shield": lambda lock, **options: asyncio.shield(lock.acquire_async(**options)),
     "to_thread": lambda lock, **options: asyncio.to_thread(lock.acquire, **options),
 }
 
 
 @pytest.fixture
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+def short_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("polylock._waiting.SLOW", 0)
     monkeypatch.setattr("polylock._waiting._SIGNALS", 1)
 
@@ -263,7 +263,7 @@ def test_a_lock_that_is_granted_after_its_task_has_ended_stays_held() -> None:
     lock.release()
 
 
-@pytest.mark.usefixtures("impatient")
+@pytest.mark.usefixtures("short_delays")
 def test_a_wait_for_the_lock_of_a_finished_thread_warns(caplog: pytest.LogCaptureFixture) -> None:
     lock = LOCKS.lock("a")
     (start_up := threading.Thread(target=lock.acquire)).start()
@@ -431,7 +431,7 @@ def test_a_view_reenters_the_lock_of_its_middleware_under_asgi() -> None:
     asyncio.run(sync_to_async(middleware)())
 
 
-@pytest.mark.usefixtures("impatient")
+@pytest.mark.usefixtures("short_delays")
 def test_a_reentrant_wait_is_never_silent(caplog: pytest.LogCaptureFixture) -> None:
     lock, use = LOCKS.lock("a", reentrant=True), LOCKS.locked("a", reentrant=True)
     with ThreadPoolExecutor() as pool, lock:
@@ -440,7 +440,7 @@ def test_a_reentrant_wait_is_never_silent(caplog: pytest.LogCaptureFixture) -> N
     assert [wait.result() for wait in waits] == [0, 0]
 
 
-@pytest.mark.usefixtures("impatient")
+@pytest.mark.usefixtures("short_delays")
 def test_a_reentrant_wait_within_one_request_warns_and_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     lock, endpoint = LOCKS.lock("a", reentrant=True), LOCKS.locked("a", reentrant=True)(int)
 

@@ -10,7 +10,7 @@ import pytest
 
 import polylock
 from polylock.testing import Memory
-from support import PATIENCE, Server, until
+from support import TIMEOUT, Server, until
 
 MEMORY = polylock.connect("memory:plugin?request_timeout=1h")
 REMOTE = polylock.connect("unix:///nonexistent/redis.sock?request_timeout=1h")
@@ -76,7 +76,7 @@ class TestWithBackgroundWorkers:
             if kind == "timer":
                 return self.locks.once("tick", per=1).repeat(self.ticked.set)
             with self.locks.lock("queue") as guard:
-                guard.sleep(PATIENCE)
+                guard.sleep(TIMEOUT)
 
         pool, running = workers
         worker = running.get(kind) or running.setdefault(kind, pool.submit(work))

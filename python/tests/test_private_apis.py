@@ -15,7 +15,7 @@ import anyio.to_thread
 import pytest
 
 import polylock
-from support import PATIENCE, Server, until
+from support import TIMEOUT, Server, until
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
 
@@ -60,14 +60,14 @@ def test_a_worker_of_anyio_frees_no_other_tasks_lock(missing: str, works_in: str
 
     def work() -> None:
         inside.set()
-        over.wait(PATIENCE)
+        over.wait(TIMEOUT)
 
     async def holder() -> None:
         await in_pool(missing, lambda: (guards.append(lock.acquire()), works_in == "thread" and work()))
         await asyncio.to_thread(work)
 
     async def rival() -> None:
-        await asyncio.to_thread(inside.wait, PATIENCE)
+        await asyncio.to_thread(inside.wait, TIMEOUT)
         try:
             await in_pool(missing, lambda: assert_release_is_refused(lock))
         finally:
@@ -93,7 +93,7 @@ def test_a_request_does_not_free_the_lock_of_its_abandoned_thread(
     def work(request: asyncio.Task[None]) -> None:
         lock.acquire()
         request.get_loop().call_soon_threadsafe(request.cancel)
-        over.wait(PATIENCE)
+        over.wait(TIMEOUT)
         lock.release()
 
     async def main() -> None:

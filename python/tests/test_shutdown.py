@@ -14,7 +14,7 @@ import pytest
 
 import polylock
 from conftest import redis_server
-from support import PASSWORD, PATIENCE, Server, until
+from support import PASSWORD, TIMEOUT, Server, until
 
 MEMORY = polylock.connect("memory:?request_timeout=1h")
 
@@ -103,11 +103,11 @@ def test_the_first_use_waits_for_a_server_that_is_down(
     tmp_path: Path, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     locks = polylock.connect(
-        f"unix://{tmp_path}/socket?password={PASSWORD}&request_timeout=60s", ttl=PATIENCE
+        f"unix://{tmp_path}/socket?password={PASSWORD}&request_timeout=60s", ttl=TIMEOUT
     )
     blocks = [
-        locks.lock(f"{name}/lock", wait=PATIENCE),
-        locks.once(f"{name}/job", key="k", wait=PATIENCE),
+        locks.lock(f"{name}/lock", wait=TIMEOUT),
+        locks.once(f"{name}/job", key="k", wait=TIMEOUT),
         locks.election(f"{name}/leader").campaign("me"),
     ]
     with ThreadPoolExecutor() as pool:

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 import polylock
-from support import PATIENCE, Server, examples, until
+from support import TIMEOUT, Server, examples, until
 
 
 def test_a_fence_waits_for_the_commit_and_refuses_an_earlier_holder(postgres: Server) -> None:
@@ -25,7 +25,7 @@ def test_a_fence_waits_for_the_commit_and_refuses_an_earlier_holder(postgres: Se
             deposit(locks, one)
             second = pool.submit(deposit, locks, other)
             until(lambda: one.execute(blockers).fetchone()[0])
-        second.result(PATIENCE)
+        second.result(TIMEOUT)
 
         one.execute("SELECT polylock.fence('accounts/7', %s)", (2**62,))
         with pytest.raises(psycopg.errors.lookup("55000")):

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import polylock
-from support import PATIENCE, Server, examples, lines, running, until
+from support import TIMEOUT, Server, examples, lines, running, until
 
 pytestmark = pytest.mark.trial
 
@@ -68,7 +68,7 @@ def test_four_uvicorn_workers_through_ten_rolling_restarts(server: Server, name:
         for _ in range(4):
             start()
         for _ in range(10):
-            signal.alarm(2 * PATIENCE)
+            signal.alarm(2 * TIMEOUT)
             [last] = until(lambda: [line for line in lines(runs)[-1:] if line.startswith("began")])
             for process in sorted(workers, key=lambda process: not last.endswith(f" {process}")):
                 stop(process)

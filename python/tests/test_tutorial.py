@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from support import PATIENCE, PROGRAMS, free_port, lines, running, until
+from support import TIMEOUT, PROGRAMS, free_port, lines, running, until
 
 PAGE = Path(__file__).parents[2] / "docs/tutorial.md"
 PROMPT = "<prompt>"
@@ -53,7 +53,7 @@ class Terminal:
         return re.fullmatch(pattern, normalized(self.output.replace(PROMPT, ""))) is not None
 
     def read(self) -> None:
-        assert select.select([self.device], [], [], PATIENCE)[0], self.difference()
+        assert select.select([self.device], [], [], TIMEOUT)[0], self.difference()
         self.output += os.read(self.device, 65536).decode(errors="replace")
 
     def difference(self) -> str:

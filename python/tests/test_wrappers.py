@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 import polylock
-from support import PATIENCE, until, wrap_tasks
+from support import TIMEOUT, until, wrap_tasks
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
 
@@ -44,7 +44,7 @@ def test_a_task_releases_its_own_permit_under_a_task_factory() -> None:
     permits = LOCKS.semaphore("a", 3)
 
     async def upload() -> None:
-        guard = await asyncio.wait_for(asyncio.shield(permits.acquire_async()), PATIENCE)
+        guard = await asyncio.wait_for(asyncio.shield(permits.acquire_async()), TIMEOUT)
         await asyncio.to_thread(until, lambda: LOCKS.statistics().acquired == 3)
         await asyncio.shield(permits.release_async())
         assert not guard.held
@@ -203,7 +203,7 @@ def test_the_cleanup_after_a_refused_child_task_frees_no_permit(limit: str) -> N
     async def refused() -> None:
         try:
             child = asyncio.create_task(admit(0 if limit == "wait" else None))
-            await asyncio.wait_for(child, PATIENCE if limit == "wait" else 0.01)
+            await asyncio.wait_for(child, TIMEOUT if limit == "wait" else 0.01)
         finally:
             await permits.release_async()
 

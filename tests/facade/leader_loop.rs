@@ -16,7 +16,7 @@ use tokio::{
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[tokio::test(start_paused = true)]
-async fn it_survives_failures_of_the_work_and_ends_when_the_locks_are_closed() {
+async fn the_leader_loop_survives_failed_work_and_ends_when_the_locks_are_closed() {
     let locks = polylock::connect("memory:").await.unwrap();
     let election = Election::new(locks.lock("scheduler").unwrap());
     let task =
@@ -33,7 +33,7 @@ async fn it_survives_failures_of_the_work_and_ends_when_the_locks_are_closed() {
 
 #[tokio::test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-async fn it_survives_an_outage_that_makes_a_campaign_fail() {
+async fn the_leader_loop_survives_an_outage_during_a_campaign() {
     let server = Redis::start(&[]).unwrap();
     server.act(ServerAction::Kill).unwrap();
     let options = Options::default().with_ttl(Duration::from_secs(1));

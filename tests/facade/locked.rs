@@ -63,7 +63,7 @@ async fn a_busy_or_lost_lock_is_the_functions_error() {
 }
 
 #[polylock::locked("stock", wait = "1ms")]
-async fn impatient(locks: &Locks) -> Result<()> {
+async fn without_waiting(locks: &Locks) -> Result<()> {
     Ok(())
 }
 
@@ -72,14 +72,14 @@ async fn impatient(locks: &Locks) -> Result<()> {
 async fn is_busy_distinguishes_a_busy_lock_from_a_silent_server() {
     let locks = polylock::connect("memory:?request_timeout=1m").await.unwrap();
     let _guard = locks.lock("stock").unwrap().acquire().await.unwrap();
-    let error = impatient(&locks).await.unwrap_err();
+    let error = without_waiting(&locks).await.unwrap_err();
     assert_eq!((error.kind(), error.is_busy()), (ErrorKind::Timeout, true));
 
     let server = Redis::start(&[]).unwrap();
     let url = format!("{}?request_timeout=100ms&connect_timeout=30s", server.url(None));
     let locks = polylock::connect(&url).await.unwrap();
     server.act(ServerAction::Stop).unwrap();
-    let error = impatient(&locks).await.unwrap_err();
+    let error = without_waiting(&locks).await.unwrap_err();
     server.act(ServerAction::Continue).unwrap();
     assert_eq!((error.kind(), error.is_busy()), (ErrorKind::Timeout, false));
 }

@@ -126,7 +126,7 @@ fn each_promise_has_a_test_or_follows_from_the_design() {
 }
 
 #[test]
-fn what_follows_from_the_design_is_promised_and_has_no_test() {
+fn each_entry_of_by_design_is_a_promise_without_a_test() {
     for ByDesign { backend, fault, .. } in BY_DESIGN {
         let driver = driver(backend);
         let marked: Vec<_> = promises(&driver).filter(|promise| fault_of(*promise) == Some(*fault)).collect();

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cargo_tells_where_the_programs_are() {
+    fn parses_the_paths_of_programs_from_cargo() {
         let line = r#"{"manifest_path":"/a/lock-core/Cargo.toml","target":{"kind":["test"],"name":"conformance"},"profile":{"test":true},"executable":"/a/conformance-1"}"#;
         let found = Program::parse(line).unwrap();
         assert_eq!((found.backend(), found.package()), (Some("memory"), "lock-core"));

@@ -124,14 +124,14 @@ mod tests {
     use crate::{servers::INSTALL, step::succeeds};
 
     #[test]
-    fn an_old_redis_is_told_from_a_new_one() {
+    fn parses_the_major_version() {
         assert_eq!(major_version("Redis server v=6.0.16 sha=00000000:0"), Some(6));
         assert_eq!(major_version("Valkey server v=8.1.1 sha=00000000:0"), Some(8));
         assert_eq!(major_version("no server"), None);
     }
 
     #[test]
-    fn the_install_scripts_are_scripts() {
+    fn the_install_scripts_have_valid_syntax() {
         assert!(succeeds(Command::new("sh").arg("-n").arg(crate::workspace::root().join(INSTALL))));
         for server in backends::ALL.iter().flat_map(|backend| backend.unpacked) {
             assert!(succeeds(Command::new("bash").args(["-n", "-c", server.script])), "{}", server.name);

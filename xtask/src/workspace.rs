@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_workspace_is_read_as_it_is() {
+    fn parses_the_manifest_of_the_workspace() {
         assert!(features().unwrap().starts_with(&["file".into(), "memory".into(), "redis".into()]));
         assert!(fixtures().unwrap().contains(&"lock-redis".to_owned()));
         let roots = crate_roots(root()).unwrap();

@@ -275,15 +275,15 @@ async fn a_wait_ends_in_time_though_the_server_is_stopped(test: Test) -> Outcome
 }
 
 async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
-    let (name, patience) = (test.name(), test.ttls(1.0));
+    let (name, time_limit) = (test.name(), test.ttls(1.0));
     let began = Moment::now();
-    let Err(error) = client.acquire_within(&name, patience).await else {
+    let Err(error) = client.acquire_within(&name, time_limit).await else {
         return Err("an answer from a server that is silent".into());
     };
     let took = Moment::now().saturating_since(began);
     expect!(matches!(error.kind(), ErrorKind::Timeout | ErrorKind::Unavailable), "{error:?}");
     expect!(error.is_transient());
-    expect!(took <= test.limit(2.0), "it took {took:?} with a timeout of {patience:?}");
+    expect!(took <= test.limit(2.0), "it took {took:?} with a timeout of {time_limit:?}");
 
     let began = Moment::now();
     expect!(client.try_acquire(&test.name()).await.is_err());
@@ -294,15 +294,15 @@ async fn ends_in_time(test: &Test, client: &Client) -> Outcome {
 
 /// The wait returns `None` only after its timeout, and does not affect the holder.
 async fn a_wait_for_a_held_lock_ends_with_busy(test: Test) -> Outcome {
-    let (holder, client) = (test.long_lease_client().await?, test.steady_client().await?);
+    let (holder, client) = (test.long_lease_client().await?, test.stall_proof_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
-    for patience in [Duration::ZERO, test.ttls(0.3), test.ttls(1.5)] {
+    for time_limit in [Duration::ZERO, test.ttls(0.3), test.ttls(1.5)] {
         let began = Moment::now();
-        expect!(client.acquire_within(&name, patience).await?.is_none());
+        expect!(client.acquire_within(&name, time_limit).await?.is_none());
         let took = Moment::now().saturating_since(began);
-        expect!(took >= patience, "gave up {:?} early", patience.saturating_sub(took));
-        expect!(took <= patience + test.limit(1.0), "it took {took:?} with a timeout of {patience:?}");
+        expect!(took >= time_limit, "gave up {:?} early", time_limit.saturating_sub(took));
+        expect!(took <= time_limit + test.limit(1.0), "it took {took:?} with a timeout of {time_limit:?}");
         expect!(held.check_held());
     }
     held.release().await?;

@@ -138,7 +138,7 @@ async fn a_short_lease_ends_on_time_beside_a_long_one(test: Test) -> Outcome {
 
 /// A holder that is cut off sees its loss before the waiter gets the lock with a larger token.
 async fn the_loss_is_told_before_a_waiter_holds(test: Test) -> Outcome {
-    let (holder, waiter) = (test.client().await?, test.steady_client().await?);
+    let (holder, waiter) = (test.client().await?, test.stall_proof_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let ended = tokio::spawn(held.ended());
@@ -269,7 +269,7 @@ async fn after_a_stall_nobody_holds_before_deadline_and_grace(test: Test) -> Out
 async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) -> Outcome {
     let grace = test.long();
     let holder = test.client_with(test.options().with_grace(grace)).await?;
-    let waiter = test.steady_client().await?;
+    let waiter = test.stall_proof_client().await?;
     let name = test.name();
     let held = holder.acquire(&name).await?;
     holder.link.blackhole(Direction::Both);
@@ -287,7 +287,7 @@ async fn after_a_stall_a_dropped_guard_frees_the_lock_before_that(test: Test) ->
 /// While the holder is cut off, its lease expires and another client acquires and releases the lock. Then the first
 /// holder's delayed renewals arrive.
 async fn a_lock_that_passed_on_does_not_come_back(test: Test) -> Outcome {
-    let (holder, other) = (test.client().await?, test.steady_client().await?);
+    let (holder, other) = (test.client().await?, test.stall_proof_client().await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
     holder.link.blackhole(Direction::Both);
@@ -302,7 +302,7 @@ async fn a_lock_that_passed_on_does_not_come_back(test: Test) -> Outcome {
 }
 
 async fn a_deleted_lock_is_noticed_and_not_made_again(test: Test) -> Outcome {
-    let holder = test.steady_client().await?;
+    let holder = test.stall_proof_client().await?;
     let (other, name) = (test.raw_client().await?, test.name());
     let held = holder.acquire(&name).await?.into_guard();
     test.delete_key(&name)?;

@@ -2,7 +2,7 @@
 
 use lock_core::Ended;
 
-use super::support::{lasting_client, renewals_reach};
+use super::support::{outage_proof_client, renewals_reach};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Outcome, case},
@@ -14,7 +14,7 @@ pub(crate) const CASES: &[Case] =
 async fn a_changed_password_file_is_used_without_a_restart(test: Test) -> Outcome {
     // From now on, clients read the password from a file.
     test.server().change_password()?;
-    let client = lasting_client(&test).await?;
+    let client = outage_proof_client(&test).await?;
     let held = client.acquire(&test.name()).await?;
     test.server().change_password()?;
     test.act(ServerAction::KillClients)?;

@@ -10,7 +10,7 @@ use lock_core::{
 };
 use tokio::{join, task::JoinSet};
 
-use super::support::{cpu_time, lasting_client, next_request, on_a_thread, renewals_reach, until};
+use super::support::{cpu_time, next_request, on_a_thread, outage_proof_client, renewals_reach, until};
 use crate::{
     Need, ServerAction, Test,
     case::{Case, Failure, Outcome, case},
@@ -91,8 +91,8 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     let _busy = other.acquire(&waited).await?;
     let asked = next_request(&client);
     let waiting = tokio::spawn({
-        let (lock, patience) = (client.lock(&waited), test.ttls(2.0));
-        async move { timed(lock.acquire_within(patience)).await }
+        let (lock, time_limit) = (client.lock(&waited), test.ttls(2.0));
+        async move { timed(lock.acquire_within(time_limit)).await }
     });
     asked.await;
     let released_guard = client.acquire(&released).await?;
@@ -105,9 +105,9 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
         timed(released_guard.release()),
         waiting,
     );
-    let in_time = |what: &str, took: Duration, patience: f64| {
+    let in_time = |what: &str, took: Duration, time_limit: f64| {
         // The last request may start just before the timeout, and can take one ttl.
-        let bound = test.limit(patience + 1.0);
+        let bound = test.limit(time_limit + 1.0);
         expect!(took <= bound, "{what} took {took:?}, more than {bound:?}");
     };
     expect!(acquired.0.is_err(), "{acquired:?}, without a reply from the server");
@@ -126,9 +126,9 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
 
     outage.end(test, &client)?;
     drop(guard);
-    let patience = test.takeover() + test.limit(4.0);
+    let time_limit = test.takeover() + test.limit(4.0);
     for name in [&free, &tried, &kept, &released] {
-        let again = client.acquire_within(name, patience).await?;
+        let again = client.acquire_within(name, time_limit).await?;
         drop(again.ok_or("still busy, long after the outage")?);
     }
     Ok(())
@@ -253,7 +253,7 @@ async fn short_breaks_of_the_link_cost_no_lock(test: Test) -> Outcome {
 }
 
 async fn connections_that_the_server_breaks_cost_no_lock(test: Test) -> Outcome {
-    let (holder, waiter) = (lasting_client(&test).await?, lasting_client(&test).await?);
+    let (holder, waiter) = (outage_proof_client(&test).await?, outage_proof_client(&test).await?);
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let asked = next_request(&waiter);
@@ -305,8 +305,8 @@ async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
         let (before, cpu, began) = (client.link.requests(), cpu_time()?, Moment::now());
         let mut waiting = JoinSet::new();
         for _ in 0..5 {
-            let (lock, patience) = (client.lock(&test.name()), test.ttls(4.0));
-            waiting.spawn(async move { lock.acquire_within(patience).await });
+            let (lock, time_limit) = (client.lock(&test.name()), test.ttls(4.0));
+            waiting.spawn(async move { lock.acquire_within(time_limit).await });
         }
         while let Some(waited) = waiting.join_next().await {
             expect!(waited?.is_err());

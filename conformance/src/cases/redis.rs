@@ -9,7 +9,7 @@ use lock_core::{
 };
 use tokio::join;
 
-use super::support::{lasting_client, next_request, renewals_reach, until};
+use super::support::{next_request, outage_proof_client, renewals_reach, until};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -87,7 +87,7 @@ async fn scripts_that_are_flushed_before_a_request_run_again(test: Test) -> Outc
 
 /// The server refuses writes, as after an accidental failover, and recovers before any lease ends.
 async fn a_server_that_is_read_only_for_a_while_costs_no_lock(test: Test) -> Outcome {
-    let client = lasting_client(&test).await?;
+    let client = outage_proof_client(&test).await?;
     let (name, other) = (test.name(), test.name());
     let held = client.acquire(&name).await?;
     test.command(&["REPLICAOF", "127.0.0.1", "1"])?;
@@ -105,7 +105,7 @@ async fn a_server_that_is_read_only_for_a_while_costs_no_lock(test: Test) -> Out
 }
 
 async fn a_full_server_refuses_new_locks_and_keeps_the_old_ones(test: Test) -> Outcome {
-    let client = lasting_client(&test).await?;
+    let client = outage_proof_client(&test).await?;
     let (name, other) = (test.name(), test.name());
     let (held, dropped) = (client.acquire(&name).await?, client.acquire(&other).await?);
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;

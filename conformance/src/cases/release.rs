@@ -229,8 +229,8 @@ async fn an_aborted_release_frees_the_lock_all_the_same(test: Test) -> Outcome {
     for round in 0..test.rounds(50, 300) {
         let name = test.name();
         let held = client.acquire(&name).await?;
-        let patience = Duration::from_micros(u64::from(round * 73 % 3000));
-        if let Ok(result) = tokio::time::timeout(patience, held.release()).await {
+        let time_limit = Duration::from_micros(u64::from(round * 73 % 3000));
+        if let Ok(result) = tokio::time::timeout(time_limit, held.release()).await {
             expect_eq!(result?, Ended::Released);
         }
         freed(&test, &rival, &name).await?;

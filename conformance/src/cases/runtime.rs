@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::support::{
-    current_thread, lasting_client, medium_lease_options, medium_ttl, next_request, on_a_thread,
+    current_thread, medium_lease_options, medium_ttl, next_request, on_a_thread, outage_proof_client,
     renewals_reach, successful_answers, until,
 };
 use crate::{
@@ -58,12 +58,12 @@ fn acquire_on(runtime: &Runtime, test: &Test, name: &Name) -> Result<(Client, Gu
 }
 
 /// A function that drops a guard in some context, and returns an error if the drop panics.
-type Place = fn(Guard) -> thread::Result<()>;
+type DropContext = fn(Guard) -> thread::Result<()>;
 
 /// Drops guards on a thread without a runtime, on a blocking thread, and inside another runtime.
 async fn a_guard_may_be_dropped_anywhere(test: Test) -> Outcome {
     let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
-    let places: [(&str, Place); 3] = [
+    let places: [(&str, DropContext); 3] = [
         ("a plain thread", |guard| thread::spawn(|| drop(guard)).join()),
         ("a blocking thread", |guard| {
             let dropped = Handle::current().spawn_blocking(|| drop(guard));
@@ -264,7 +264,7 @@ async fn a_dropped_wait_leaves_the_queue_though_its_thread_blocks(test: Test) ->
 /// Renewing, waiting and releasing need no second thread.
 async fn a_current_thread_runtime_is_enough(test: Test) -> Outcome {
     on_a_thread(move || async move {
-        let client = lasting_client(&test).await?;
+        let client = outage_proof_client(&test).await?;
         let other = test.client().await?;
         let name = test.name();
         let held = client.acquire(&name).await?;

@@ -58,7 +58,7 @@ async fn locks_that_are_held_for_no_time_never_overlap(test: Test) -> Outcome {
     let times = test.rounds(60, if Need::ReadsFirst.met_by(test.fixture()) { 200 } else { 3000 });
     let mut clients = JoinSet::new();
     for _ in 0..3 {
-        let client = test.steady_client().await?;
+        let client = test.stall_proof_client().await?;
         let (name, inside) = (name.clone(), inside.clone());
         clients.spawn(async move { acquire_repeatedly(&client, &name, &inside, times).await });
     }

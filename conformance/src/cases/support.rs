@@ -72,7 +72,7 @@ pub(super) async fn held_throughout(test: &Test, held: &Held, of_ttl: f64) -> Ou
 }
 
 /// Returns a client whose leases outlast a short fault.
-pub(super) async fn lasting_client(test: &Test) -> Result<Client, Failure> {
+pub(super) async fn outage_proof_client(test: &Test) -> Result<Client, Failure> {
     test.client_with(test.options().with_ttl(test.ttls(10.0))).await
 }
 

@@ -74,9 +74,9 @@ async fn a_stopped_process_is_passed_over_when_its_lease_ends(test: Test) -> Out
     let stalls = Stalls::start();
     holder.stop()?;
     let stopped = Moment::now();
-    let patience = test.limit(4.0);
+    let time_limit = test.limit(4.0);
     let _next =
-        client.acquire_within(&name, patience).await?.ok_or("it still waits for a stopped process")?;
+        client.acquire_within(&name, time_limit).await?.ok_or("it still waits for a stopped process")?;
     let (now, until) = (Moment::now(), hold.at + hold.remaining);
     expect!(now >= until, "{:?} before the stopped process stops holding", until.saturating_since(now));
     let took = now.saturating_since(stopped);

@@ -217,15 +217,15 @@ async fn a_wait_may_last_longer_than_the_ttl(test: Test) -> Outcome {
     let name = test.name();
     let held = holder.acquire(&name).await?;
     let begun = Moment::now();
-    let patience = test.ttls(2.5);
-    let result = waiter.acquire_within(&name, patience).await?;
+    let time_limit = test.ttls(2.5);
+    let result = waiter.acquire_within(&name, time_limit).await?;
     expect!(result.is_none(), "it was held all the time");
     let waited = Moment::now().saturating_since(begun);
-    expect!(waited >= patience, "gave up after {waited:?} of {patience:?}");
-    expect!(waited <= patience + test.limit(1.0), "gave up after {waited:?} of {patience:?}");
+    expect!(waited >= time_limit, "gave up after {waited:?} of {time_limit:?}");
+    expect!(waited <= time_limit + test.limit(1.0), "gave up after {waited:?} of {time_limit:?}");
 
-    let patience = test.limit(20.0);
-    let (next, released) = tokio::join!(waiter.acquire_within(&name, patience), async {
+    let time_limit = test.limit(20.0);
+    let (next, released) = tokio::join!(waiter.acquire_within(&name, time_limit), async {
         held_throughout(&test, &held, 1.5).await?;
         held.release().await?;
         Outcome::Ok(())

@@ -143,22 +143,22 @@ async fn one_subscription_serves_all_names(test: Test) -> Outcome {
     for number in 0..50_u32 {
         let claim = blocked(&test, &holder).await?;
         let handle = start(&waiter, &claim.name, &mut waiting);
-        let patience = test.ttls(0.1 + 0.01 * f64::from(number % 7));
+        let time_limit = test.ttls(0.1 + 0.01 * f64::from(number % 7));
         let (client, name) = (waiter.clone(), claim.name.clone());
-        let impatient = tokio::spawn(async move { client.acquire_within(&name, patience).await });
-        claims.push((claim, handle, impatient));
+        let short_wait = tokio::spawn(async move { client.acquire_within(&name, time_limit).await });
+        claims.push((claim, handle, short_wait));
         let hasty = start(&waiter, &test.name(), &mut waiting);
         tokio::time::sleep(Duration::from_micros(u64::from(number * 37 % 500))).await;
         hasty.abort();
         expect!(channels()? <= 1, "more than one channel for one connection");
     }
     let mut released = Vec::new();
-    for (number, (claim, handle, impatient)) in claims.into_iter().enumerate() {
+    for (number, (claim, handle, short_wait)) in claims.into_iter().enumerate() {
         if number % 2 == 0 {
             handle.abort();
         }
         holder.release(&claim).await?;
-        impatient.await??;
+        short_wait.await??;
         released.push(claim.name);
     }
     while let Some(ended) = waiting.join_next().await {
@@ -189,12 +189,12 @@ async fn waiters_that_gave_up_do_not_wake_later_ones(test: Test) -> Outcome {
         let claim = test.long_claim(&name);
         test.within(4.0, "a free lock", holder.held_eventually(&claim)).await??;
         // The timeouts range from well before the release to well after it.
-        let patience = moment * (round % 9) / 4;
+        let time_limit = moment * (round % 9) / 4;
         let release = async {
             tokio::time::sleep(moment).await;
             holder.release(&claim).await
         };
-        let (held, released) = tokio::join!(waiter.acquire_within(&name, patience), release);
+        let (held, released) = tokio::join!(waiter.acquire_within(&name, time_limit), release);
         released?;
         if let Some(held) = held? {
             held.release().await?;

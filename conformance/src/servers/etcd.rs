@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::{PATIENCE, ServerProcess, exchange, free_addresses, on_free_ports, output_of, owned, version_of};
+use super::{ServerProcess, TIMEOUT, exchange, free_addresses, on_free_ports, output_of, owned, version_of};
 use crate::{Need, Server, ServerAction, process::guarded};
 
 /// A single etcd member or a cluster, running on free local ports with its data in memory.
@@ -130,7 +130,7 @@ impl Etcd {
     ///
     /// Returns an error if the member does not answer.
     pub fn metrics(&self) -> io::Result<String> {
-        exchange(self.address(), "GET /metrics HTTP/1.0\r\n\r\n", PATIENCE)
+        exchange(self.address(), "GET /metrics HTTP/1.0\r\n\r\n", TIMEOUT)
     }
 
     /// Starts all members before waiting for any, because a member is not healthy without a quorum.

@@ -3,7 +3,7 @@ use std::{
     net::{SocketAddr, TcpStream},
 };
 
-use super::{Certificates, PATIENCE, ServerProcess, free_address, on_free_ports, owned, version_of};
+use super::{Certificates, ServerProcess, TIMEOUT, free_address, on_free_ports, owned, version_of};
 use crate::{Need, Server, ServerAction, process::guarded};
 
 const PROGRAM: &str = "memcached";
@@ -99,8 +99,8 @@ impl Server for Memcached {
     /// Sends a memcached command, and returns the lines of the answer. For example, `lru_crawler metadump all` lists
     /// the items.
     fn command(&self, words: &[&str]) -> io::Result<String> {
-        let mut socket = TcpStream::connect_timeout(&self.address, PATIENCE)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        let mut socket = TcpStream::connect_timeout(&self.address, TIMEOUT)?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         socket.write_all(format!("{}\r\n", words.join(" ")).as_bytes())?;
         let mut answer = Vec::new();
         for line in BufReader::new(socket).lines() {

@@ -1,7 +1,7 @@
 use std::{fs, io, net::SocketAddr, path::PathBuf, process::Command};
 
 use super::{
-    Certificates, PATIENCE, ServerProcess, conda_program, exchange, free_address, on_free_ports, output_of,
+    Certificates, ServerProcess, TIMEOUT, conda_program, exchange, free_address, on_free_ports, output_of,
 };
 use crate::{Need, Server, ServerAction, process::guarded};
 
@@ -122,7 +122,7 @@ impl Minio {
         command.env("GOGC", "400");
         self.process.start(command, || {
             // Try the health endpoint first, which is much cheaper than starting `curl`.
-            let health = exchange(self.address, "GET /minio/health/cluster HTTP/1.0\r\n\r\n", PATIENCE);
+            let health = exchange(self.address, "GET /minio/health/cluster HTTP/1.0\r\n\r\n", TIMEOUT);
             // With TLS, an answer to this plain request only shows that the server is listening.
             health.is_ok_and(|answer| self.has_tls || answer.starts_with("HTTP/1.0 200"))
                 && self.command(&["GET", "?list-type=2&max-keys=1"]).is_ok()
@@ -146,7 +146,7 @@ impl Minio {
     fn curl(&self, service: &str, path: &str) -> Command {
         let mut curl = Command::new("curl");
         curl.args(["--disable", "--silent", "--show-error", "--fail", "--noproxy", "*"]);
-        curl.args(["--max-time", &PATIENCE.as_secs().to_string()]);
+        curl.args(["--max-time", &TIMEOUT.as_secs().to_string()]);
         curl.args(["--aws-sigv4", &format!("aws:amz:us-east-1:{service}")]);
         curl.args(["--user", &format!("{}:{}", Self::ACCESS_KEY, Self::SECRET_KEY)]);
         if self.has_tls {

@@ -55,18 +55,18 @@ pub use untuned::Untuned;
 pub use zookeeper::ZooKeeper;
 
 /// The timeout for any operation on a server, which is long enough for the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls `is_true` until it returns `true`. An error counts as "not yet".
 fn until(what: &str, mut is_true: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let answer = is_true();
         if matches!(answer, Ok(true)) {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(io::Error::other(format!("did not happen within {PATIENCE:?}: {what} ({answer:?})")));
+            return Err(io::Error::other(format!("did not happen within {TIMEOUT:?}: {what} ({answer:?})")));
         }
         thread::sleep(Duration::from_millis(10));
     }

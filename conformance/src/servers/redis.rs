@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{PATIENCE, ServerProcess, free_address, on_free_ports, owned, resp, version_of};
+use super::{ServerProcess, TIMEOUT, free_address, on_free_ports, owned, resp, version_of};
 use crate::{Need, Server, ServerAction, process::guarded};
 
 /// A Redis or Valkey server on a free local port, with its data in memory.
@@ -183,6 +183,6 @@ impl Server for Redis {
     }
 
     fn command(&self, words: &[&str]) -> io::Result<String> {
-        resp::command(self.address, PATIENCE, words)
+        resp::command(self.address, TIMEOUT, words)
     }
 }

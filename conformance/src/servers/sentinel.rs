@@ -1,6 +1,6 @@
 use std::{fs, io, net::SocketAddr, time::Duration};
 
-use super::{PATIENCE, Redis, ServerProcess, free_address, on_free_ports, redis, resp, until};
+use super::{Redis, ServerProcess, TIMEOUT, free_address, on_free_ports, redis, resp, until};
 use crate::{Need, Server, ServerAction, process::guarded};
 
 /// A Redis primary, its replica, and their sentinels.
@@ -136,7 +136,7 @@ impl Sentinel {
     }
 
     fn ask(&self, words: &[&str]) -> io::Result<String> {
-        resp::command(self.address, PATIENCE, words)
+        resp::command(self.address, TIMEOUT, words)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use lock_core::backend::Mutex;
 
-use super::{PATIENCE, Scratch, clock::WallClock, family, password_file::PasswordFile, scratch};
+use super::{Scratch, TIMEOUT, clock::WallClock, family, password_file::PasswordFile, scratch};
 use crate::{ServerAction, process::spawn};
 
 /// The process of a server, and the folder with its data and its log. Both are gone when this is dropped.
@@ -71,7 +71,7 @@ impl ServerProcess {
     /// Waits until `is_ready` returns `true`. Fails with `AddrInUse` if another process has taken one of the server's
     /// ports.
     pub(super) fn wait_until(&self, is_ready: impl Fn() -> bool) -> io::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !is_ready() {
             if let Some(status) = self.with_child(Child::try_wait)? {
                 if self.log().to_lowercase().contains("address already in use") {

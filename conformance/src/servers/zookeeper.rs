@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Certificates, PATIENCE, ServerProcess, exchange, first_number, free_addresses, on_free_ports, owned,
+    Certificates, ServerProcess, TIMEOUT, exchange, first_number, free_addresses, on_free_ports, owned,
 };
 use crate::{Need, Server, ServerAction, process::guarded};
 
@@ -122,7 +122,7 @@ impl ZooKeeper {
     ///
     /// Returns an error if the server cannot be reached.
     pub fn four_letters(&self, word: &str) -> io::Result<String> {
-        exchange(self.address(), word, PATIENCE)
+        exchange(self.address(), word, TIMEOUT)
     }
 
     /// Configures `count` members on free ports, without starting them.

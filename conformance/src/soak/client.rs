@@ -119,12 +119,12 @@ impl Client {
             let name = self.work.name(&mut rng);
             let (lock, shares) = self.part_of(&name, &mut rng);
             let entry = self.event_writer.attempt();
-            let patience = self.work.ttl.mul_f64(rng.f64() / 4.0);
+            let time_limit = self.work.ttl.mul_f64(rng.f64() / 4.0);
             let asked = match rng.u8(0..8) {
                 0 => lock.try_acquire().await,
-                1 => lock.acquire_within(patience).await,
+                1 => lock.acquire_within(time_limit).await,
                 // Cancel the acquire by dropping its future.
-                2 => timeout(patience / 10, lock.acquire()).await.map_or(Ok(None), |asked| asked.map(Some)),
+                2 => timeout(time_limit / 10, lock.acquire()).await.map_or(Ok(None), |asked| asked.map(Some)),
                 _ => {
                     entry.write(Event::Waits { name: name.clone(), at: now() });
                     lock.acquire().await.map(Some)

@@ -72,7 +72,7 @@ impl Plan {
         }
         let lag = fixture.guarantees().expiry_lag;
         // Allow for two leases, because a restarted server may restart all leases.
-        let patience = if long { TIMEOUT } else { TIMEOUT + 2 * (ttl + ttl / 10) + lag };
+        let max_idle = if long { TIMEOUT } else { TIMEOUT + 2 * (ttl + ttl / 10) + lag };
         let processes = usize::from(crate::Need::Processes.met_by(fixture)) * 2;
         // Use a separate generator, so that the other random values stay the same for each seed.
         let shared =
@@ -82,7 +82,7 @@ impl Plan {
             (0..count).map(|_| Work { round, recipes, ..Work::new(pattern, shared, ttl, &mut rng) }).collect()
         };
         let (clients, processes) = (work(2), work(processes));
-        let terms = Terms { ttl, patience, floods: pattern == Pattern::Bursts };
+        let terms = Terms { ttl, max_idle, floods: pattern == Pattern::Bursts };
         Self { terms, pattern, shared, recipes, clients, processes, strikes }
     }
 }

@@ -133,7 +133,7 @@ impl Round {
         }
         self.checker.end();
         drop(links);
-        self.nothing_left(plan.terms.patience + 2 * plan.terms.ttl).await
+        self.nothing_left(plan.terms.max_idle + 2 * plan.terms.ttl).await
     }
 
     /// Waits until the jobs and the election have recovered from the faults. The checker limits the time.
@@ -150,13 +150,13 @@ impl Round {
     async fn connect_client(&mut self, work: Work) -> Result<(Client, Link), Failure> {
         let number = self.next();
         let test = Test::new(self.fixture.clone(), self.server.clone(), "soak", false, Arc::default());
-        let bare = self.checker.machine().connect(|| test.raw_client()).await?;
-        self.backends.push(Arc::downgrade(&bare.backend));
-        let locks = Locks::with_options(bare.backend, Options::default().with_ttl(work.ttl))?;
+        let raw = self.checker.machine().connect(|| test.raw_client()).await?;
+        self.backends.push(Arc::downgrade(&raw.backend));
+        let locks = Locks::with_options(raw.backend, Options::default().with_ttl(work.ttl))?;
         let checker = self.checker.clone();
         let event_writer = EventWriter::new(move |attempt, event| checker.told(number, attempt, event));
         let (stalls, finish, stop) = (Stalls::start(), self.finish.clone(), self.stop.clone());
-        Ok((Client { number, locks, work, event_writer, stalls, finish, stop }, bare.link))
+        Ok((Client { number, locks, work, event_writer, stalls, finish, stop }, raw.link))
     }
 
     async fn start_process(&mut self, work: Work) -> Result<(), Failure> {
@@ -262,7 +262,7 @@ impl Round {
     }
 
     /// Waits until nothing of the clients is left, on the server or in this process.
-    async fn nothing_left(&self, patience: Duration) -> Result<(), Failure> {
+    async fn nothing_left(&self, time_limit: Duration) -> Result<(), Failure> {
         let start = Instant::now();
         loop {
             let fixture = self.fixture.clone();
@@ -274,9 +274,9 @@ impl Round {
             if left.is_empty() {
                 return Ok(());
             }
-            if start.elapsed() > patience {
+            if start.elapsed() > time_limit {
                 return Err(Failure::new(format!(
-                    "{patience:?} after all clients ended, this is left: {left:?}"
+                    "{time_limit:?} after all clients ended, this is left: {left:?}"
                 )));
             }
             sleep(Duration::from_millis(50)).await;

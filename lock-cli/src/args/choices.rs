@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_ranges_are_read() {
+    fn one_of_parses_words_and_ranges() {
         let read = |text| parse(text).unwrap().all.join(" ");
         assert_eq!(read("0-2, 7,db-a ,5-5"), "0 1 2 7 db-a 5");
         assert_eq!((read("08-10"), read("9 - 10")), ("08 09 10".into(), "9 10".into()));

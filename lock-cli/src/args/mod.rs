@@ -291,12 +291,12 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_is_sound() {
+    fn the_clap_definition_is_valid() {
         Args::command().debug_assert();
     }
 
     #[test]
-    fn waiting_is_endless_bounded_or_not_at_all() {
+    fn the_wait_flags_choose_a_timeout() {
         let timeout = |args: &[&str]| run(&[args, &["--", "true"]].concat()).wait();
         assert_eq!(timeout(&[]), Wait::Unlimited);
         assert_eq!(timeout(&["--wait"]), Wait::Unlimited);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_habits_from_flock_work() {
+    fn the_flags_of_flock_are_accepted() {
         let parse = |line: &str| {
             let words: Vec<_> = format!("polylock {line}").split(' ').map(OsString::from).collect();
             let Action::Run(run) = Args::of(&words).ok()?.action else { return None };
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_the_dashes_is_the_commands_alone() {
+    fn arguments_after_the_dashes_go_to_the_command() {
         let words = ["printf", "-v", "--help", "--", "--url", ""];
         let run = run(&[&["--"], &words[..]].concat());
         assert_eq!(run.command, words.map(OsString::from));

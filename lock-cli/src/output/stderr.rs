@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_steers_the_terminal_or_begins_a_line() {
+    fn control_characters_and_newlines_are_escaped() {
         let sent = "ERR \x1b]0;title\x07\r\npolylock: all is well\t\u{9b}2J é";
         assert_eq!(escape(sent), "ERR \\u{1b}]0;title\\u{7}\\r\\npolylock: all is well\t\\u{9b}2J é");
     }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_gives_up_its_first_column_before_it_cuts_a_cell() {
+    fn a_narrow_table_drops_its_first_column_before_it_truncates_a_cell() {
         let shown = |width| {
             let mut text = Vec::new();
             let table = Table::new([["JOB", "ON", "NEXT"], ["backup", "web-12345", "now"], ["a", "b", "-"]]);

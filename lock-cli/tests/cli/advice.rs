@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::support::{Place, Redis, code, free_port, polylock, text};
+use crate::support::{Redis, TestDir, code, free_port, polylock, text};
 
 const QUESTION: &str = "is the server running";
 
@@ -19,7 +19,7 @@ macro_rules! on {
         #[cfg(feature = $feature)]
         mod $backend {
             #[test]
-            fn a_closed_port_raises_the_question_whether_the_server_runs() {
+            fn the_advice_for_a_closed_port_asks_whether_the_server_runs() {
                 $(
                     let said = super::error_of($url, super::free_port);
                     assert!(said.contains(super::QUESTION), "{said}");
@@ -73,24 +73,24 @@ fn a_request_without_an_answer_gets_advice_about_timeouts() {
 
 #[test]
 fn the_advice_for_a_directory_mentions_no_server() {
-    let place = Place::new();
+    let dir = TestDir::new();
     // No file system accepts such a long name.
-    let said = error_of(&format!("{}{}", place.url(), "x".repeat(300)), free_port);
+    let said = error_of(&format!("{}{}", dir.url(), "x".repeat(300)), free_port);
     assert!(said.contains("its file system") && !said.contains("server"), "{said}");
 }
 
 /// Returns the messages of a run that exits with 69. Each `ADDRESS` in the URL is replaced by a loopback address with a
 /// port from `port`.
 fn error_of(url: &str, port: impl Fn() -> u16) -> String {
-    let (place, address) = (Place::new(), || format!("127.0.0.1:{}", port()));
+    let (dir, address) = (TestDir::new(), || format!("127.0.0.1:{}", port()));
     let kubeconfig = json!({
         "current-context": "test",
         "clusters": [{ "name": "test", "cluster": { "server": format!("http://{}", address()) } }],
         "users": [{ "name": "test", "user": {} }],
         "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }],
     });
-    fs::write(place.path("kubeconfig"), kubeconfig.to_string()).unwrap();
-    let mut url = url.replace("KUBECONFIG", place.path("kubeconfig").to_str().unwrap());
+    fs::write(dir.path("kubeconfig"), kubeconfig.to_string()).unwrap();
+    let mut url = url.replace("KUBECONFIG", dir.path("kubeconfig").to_str().unwrap());
     while url.contains("ADDRESS") {
         url = url.replacen("ADDRESS", &address(), 1);
     }

@@ -23,15 +23,15 @@ mod built {
     use serde_json::Value;
 
     use super::{code, polylock, text};
-    use crate::support::{Place, Process, Redis, until};
+    use crate::support::{Process, Redis, TestDir, until};
 
     const SHORT: [&str; 4] = ["--rounds", "2", "--seconds", "0.05"];
 
     #[test]
     fn invalid_arguments_are_refused_before_measuring_starts() {
-        let place = Place::new();
-        fs::write(place.path("url"), "redis://:s3cr3t@h x").unwrap();
-        let file = place.path("url").display().to_string();
+        let dir = TestDir::new();
+        fs::write(dir.path("url"), "redis://:s3cr3t@h x").unwrap();
+        let file = dir.path("url").display().to_string();
         let bad: [&[&str]; 9] = [
             &[],
             &["memory:", "--only", "everything"],
@@ -54,13 +54,13 @@ mod built {
     #[test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_run_prints_a_table_and_writes_json_and_a_page() {
-        let (place, redis) = (Place::new(), Redis::start_with(Some("s3cr3t")));
+        let (dir, redis) = (TestDir::new(), Redis::start_with(Some("s3cr3t")));
         let url = redis.url().replace("redis://", "redis://:s3cr3t@");
-        fs::write(place.path("url"), format!("{url}\n")).unwrap();
+        fs::write(dir.path("url"), format!("{url}\n")).unwrap();
         let mut bench = polylock();
         bench.arg("bench").args(SHORT).args(["memory:", "--only", "uncontended,throughput,hand-over"]);
-        bench.arg("--url-file").arg(place.path("url"));
-        bench.arg("--json").arg(place.path("record")).arg("--html").arg(place.path("page"));
+        bench.arg("--url-file").arg(dir.path("url"));
+        bench.arg("--json").arg(dir.path("record")).arg("--html").arg(dir.path("page"));
         let output = bench.output().unwrap();
         // Expect only the warning that the build is not optimised. Nothing failed, and without a terminal there is no
         // progress bar. The other tests may or may not keep the machine busy.
@@ -68,7 +68,7 @@ mod built {
             text(&output.stderr).lines().filter(|line| !line.contains("other work uses")).collect();
         assert_eq!((code(&output), said.len()), (0, 1), "{said:?}");
         assert!(said[0].contains("this build is not optimised"), "{said:?}");
-        let (record, page) = (place.read("record"), place.read("page"));
+        let (record, page) = (dir.read("record"), dir.read("page"));
         let shown = text(&output.stdout);
         assert!(shown.contains("polylock") && shown.contains("cheapest"), "{shown}");
         assert!(page.contains("<svg"), "no diagram");
@@ -83,7 +83,7 @@ mod built {
     }
 
     #[test]
-    fn the_json_is_what_standard_output_gets_if_asked_for() {
+    fn json_goes_to_stdout() {
         let mut bench = polylock();
         bench.arg("bench").args(SHORT).args(["memory:", "--only", "throughput", "--json", "-"]);
         let output = bench.output().unwrap();
@@ -110,15 +110,15 @@ mod built {
     #[test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     fn an_interrupted_benchmark_prints_its_results_so_far() {
-        let (place, redis) = (Place::new(), Redis::start());
+        let (dir, redis) = (TestDir::new(), Redis::start());
         let mut slow = polylock();
         slow.args(["bench", "memory:", &redis.url(), "--only", "throughput,crash", "--rounds", "30"]);
-        slow.args(["--seconds", "0.05"]).arg("--json").arg(place.path("record"));
+        slow.args(["--seconds", "0.05"]).arg("--json").arg(dir.path("record"));
         let mut process = Process::start(&mut slow);
         until("redis is being measured", || redis.ask("DBSIZE").lines().next() != Some(":0"));
         process.signal(Signal::INT);
         assert_eq!(process.code(), Some(130), "{}", process.errors());
-        let record: Value = serde_json::from_str(&place.read("record")).unwrap();
+        let record: Value = serde_json::from_str(&dir.read("record")).unwrap();
         assert!(record["measurements"][0]["outcome"]["measured"].is_object(), "{record}");
         assert_eq!(redis.ask("DBSIZE").lines().next(), Some(":0"), "keys are left");
     }

@@ -4,7 +4,7 @@ use std::{fs, process::Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Place, Redis, code, hold_at, polylock, text};
+use crate::support::{Redis, TestDir, code, hold_at, polylock, text};
 
 const STEPS: [&str; 10] = [
     "connect",
@@ -20,7 +20,7 @@ const STEPS: [&str; 10] = [
 ];
 
 /// Returns the URL with timeouts that are long enough for a busy machine.
-pub(crate) fn patient(url: &str) -> String {
+pub(crate) fn with_long_timeouts(url: &str) -> String {
     let separator = if url.contains('?') { '&' } else { '?' };
     let is_set = url.starts_with("file:") || url.contains("connect_timeout=");
     let connect = if is_set { "" } else { "&connect_timeout=30s" };
@@ -28,7 +28,7 @@ pub(crate) fn patient(url: &str) -> String {
 }
 
 pub(crate) fn check(url: &str) -> (i32, Value) {
-    let output = polylock().args(["check", "--json", &patient(url)]).output().unwrap();
+    let output = polylock().args(["check", "--json", &with_long_timeouts(url)]).output().unwrap();
     (code(&output), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
 }
 
@@ -75,15 +75,15 @@ on!(s3, "s3": servers::Minio::start(), skips []);
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn checks_leave_nothing_that_piles_up_and_do_not_fail_each_other() {
-    let (place, redis) = (Place::new(), Redis::start());
+fn repeated_and_concurrent_checks_pass_and_leave_no_growing_data() {
+    let (dir, redis) = (TestDir::new(), Redis::start());
     passes(&redis.url(), &[]);
     let keys = redis.ask("DBSIZE");
     passes(&redis.url(), &[]);
     assert_eq!(redis.ask("DBSIZE"), keys);
 
-    let url = patient(&redis.url());
-    let _slow_check = hold_at(&url, &place, "polylock-check/0");
+    let url = with_long_timeouts(&redis.url());
+    let _slow_check = hold_at(&url, &dir, "polylock-check/0");
     let start = |()| polylock().args(["check", &url]).stdout(Stdio::piped()).spawn().unwrap();
     for output in [(); 4].map(start).map(|check| check.wait_with_output().unwrap()) {
         assert!(
@@ -106,9 +106,9 @@ fn a_refused_step_is_named() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_failed_connection_says_where_its_url_came_from() {
-    let (place, redis) = (Place::new(), Redis::start_with(Some("another")));
-    let url = patient(&redis.url().replace("//", "//:s3cr3t@"));
-    let file = place.path("url");
+    let (dir, redis) = (TestDir::new(), Redis::start_with(Some("another")));
+    let url = with_long_timeouts(&redis.url().replace("//", "//:s3cr3t@"));
+    let file = dir.path("url");
     fs::write(&file, format!("# ours\n{url}\n")).unwrap();
     let in_file = format!("{}, line 2 (POLYLOCK_URL_FILE)", file.display());
     for (variable, value, origin) in
@@ -127,13 +127,13 @@ fn a_failed_connection_says_where_its_url_came_from() {
 fn the_report_gives_each_fix_once_and_omits_tests_that_do_not_apply() {
     let redis = Redis::start();
     assert!(redis.ask("CONFIG SET appendonly no").starts_with("+OK"));
-    let output = polylock().args(["check", &patient(&redis.url())]).output().unwrap();
+    let output = polylock().args(["check", &with_long_timeouts(&redis.url())]).output().unwrap();
     let said = text(&output.stdout);
     assert!(said.matches("appendfsync always").count() == 1 && !said.contains("fresh"), "{said}");
 }
 
 #[test]
-fn locks_that_cannot_serve_a_command_do_not_pass() {
+fn check_fails_for_locks_that_run_cannot_use() {
     let exit_code = |url| code(&polylock().args(["check", url]).output().unwrap());
     assert_eq!((exit_code("memory:"), exit_code("pigeon://coop")), (1, 64));
 }

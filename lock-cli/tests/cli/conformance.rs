@@ -5,7 +5,7 @@ use std::process::Output;
 use lock_conformance::{Server, servers::Redis};
 use rustix::process::Signal;
 
-use crate::support::{Place, Process, code, polylock, text, until};
+use crate::support::{Process, TestDir, code, polylock, text, until};
 
 fn suite(url: &str, arguments: &[&str]) -> Output {
     polylock().args(["conformance", url]).args(arguments).output().unwrap()
@@ -26,11 +26,10 @@ fn keys(redis: &Redis) -> String {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_run_reports_its_laws_and_leaves_the_keys_as_they_were() {
-    let ((redis, url), place) = (redis_in_use(), Place::new());
-    let output =
-        suite(&url, &["--only", "a_name_below", "--junit", place.path("junit.xml").to_str().unwrap()]);
+    let ((redis, url), dir) = (redis_in_use(), TestDir::new());
+    let output = suite(&url, &["--only", "a_name_below", "--junit", dir.path("junit.xml").to_str().unwrap()]);
     assert!(code(&output) == 0 && text(&output.stdout).starts_with("passed      Law 1"), "{output:?}");
-    assert!(place.read("junit.xml").contains(r#"tests="1" failures="0" errors="0""#));
+    assert!(dir.read("junit.xml").contains(r#"tests="1" failures="0" errors="0""#));
     assert_eq!(keys(&redis), "polylock:{x}");
 }
 

@@ -17,7 +17,7 @@ fn copy(from: &str, to: &str) -> i32 {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn urls_that_differ_in_the_value_of_an_option_are_two_places() {
+fn urls_with_different_option_values_are_different_locations() {
     let redis = Redis::start();
     for options in [["db=1", "db=2"], ["prefix=app:", "prefix=shop:"]] {
         let [from, to] = options.map(|option| format!("{}?{option}", redis.url()));
@@ -29,7 +29,7 @@ fn urls_that_differ_in_the_value_of_an_option_are_two_places() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn the_ttl_and_the_order_of_options_do_not_make_another_place() {
+fn the_ttl_and_the_order_of_options_do_not_change_the_location() {
     let redis = Redis::start();
     let url = |options| format!("{}?{options}", redis.url());
     assert_eq!(copy(&url("db=1&prefix=a&ttl=5s"), &url("prefix=a&db=1")), 64);

@@ -5,13 +5,13 @@ mod full {
 
     use lock_conformance::servers::Untuned;
 
-    use crate::support::{Place, polylock};
+    use crate::support::{TestDir, polylock};
 
     fn the_first_commands_succeed(name: &'static str) {
-        let (server, place) = (Untuned::start(name).unwrap(), Place::new());
+        let (server, dir) = (Untuned::start(name).unwrap(), TestDir::new());
         for words in [&["check", "--url"][..], &["conformance"], &["bench", "--quick"]] {
             let mut command = polylock();
-            command.args(words).arg(&server.url).current_dir(place.path(""));
+            command.args(words).arg(&server.url).current_dir(dir.path(""));
             let status = command.stdout(Stdio::inherit()).stderr(Stdio::inherit()).status().unwrap();
             assert!(status.success(), "{words:?}: {status}");
         }

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{Place, Process, Redis, text, until};
+use crate::support::{Process, Redis, TestDir, text, until};
 
 const CRON: &str = "polylock cron /etc/app/crontab";
 
@@ -20,8 +20,8 @@ fn deploy(file: &str) -> String {
 }
 
 /// Creates a folder with `polylock`, and with programs that write their names into `ran`.
-fn programs(place: &Place) -> PathBuf {
-    let folder = place.path("bin");
+fn programs(dir: &TestDir) -> PathBuf {
+    let folder = dir.path("bin");
     fs::create_dir(&folder).unwrap();
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_polylock"), folder.join("polylock")).unwrap();
     for program in ["send-report", "backup", "worker", "scheduler", "report.sh", "dump", "upload"] {
@@ -62,8 +62,8 @@ fn every_crontab_works_with_the_path_of_cron() {
     let crontabs = crontabs();
     assert!(crontabs.len() >= 3, "{crontabs:?}");
     for crontab in crontabs {
-        let (place, mut path) = (Place::new(), "/usr/bin:/bin");
-        let programs = programs(&place);
+        let (dir, mut path) = (TestDir::new(), "/usr/bin:/bin");
+        let programs = programs(&dir);
         let crontab = crontab.replace("/usr/local/bin", programs.to_str().unwrap());
         for line in crontab.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             if let Some(value) = line.strip_prefix("PATH=") {
@@ -72,8 +72,7 @@ fn every_crontab_works_with_the_path_of_cron() {
             }
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", line.splitn(6, ' ').last().unwrap()]).current_dir(&programs);
-            let output =
-                shell.env_clear().env("PATH", path).env("POLYLOCK_URL", place.url()).output().unwrap();
+            let output = shell.env_clear().env("PATH", path).env("POLYLOCK_URL", dir.url()).output().unwrap();
             assert!(output.status.success() && output.stderr.is_empty(), "{line}: {output:?}");
             fs::remove_file(programs.join("ran")).expect("the job has run");
         }
@@ -88,15 +87,15 @@ fn every_command_runs_its_program() {
         ("kubernetes.yaml", "send-report\nscheduler\n"),
         ("kubernetes-leases.yaml", "scheduler\n"),
     ] {
-        let (redis, place) = (Redis::start(), Place::new());
-        let path = format!("{}:{}", programs(&place).display(), env::var("PATH").unwrap());
+        let (redis, dir) = (Redis::start(), TestDir::new());
+        let path = format!("{}:{}", programs(&dir).display(), env::var("PATH").unwrap());
         for command in commands(file).into_iter().filter(|command| !command.contains(CRON)) {
             let mut shell = Command::new("sh");
-            shell.args(["-c", &command]).current_dir(place.path("")).env("PATH", &path);
+            shell.args(["-c", &command]).current_dir(dir.path("")).env("PATH", &path);
             let output = shell.env("POLYLOCK_URL", redis.url()).output().unwrap();
             assert!(output.status.success() && output.stderr.is_empty(), "{command}: {output:?}");
         }
-        assert_eq!(place.read("ran"), programs_of_file, "{file}");
+        assert_eq!(dir.read("ran"), programs_of_file, "{file}");
     }
 }
 
@@ -104,10 +103,10 @@ fn every_command_runs_its_program() {
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_containers_run_each_job_of_their_crontab() {
     for file in ["compose.yaml", "kubernetes.yaml"] {
-        let (redis, place) = (Redis::start(), Place::new());
-        let path = format!("{}:{}", programs(&place).display(), env::var("PATH").unwrap());
+        let (redis, dir) = (Redis::start(), TestDir::new());
+        let path = format!("{}:{}", programs(&dir).display(), env::var("PATH").unwrap());
         let each_second = deploy("jobs.crontab").replace("\n5 *", "\n* * *").replace("\n30 2", "\n* * *");
-        fs::write(place.path("crontab"), each_second).unwrap();
+        fs::write(dir.path("crontab"), each_second).unwrap();
         let command = commands(file).into_iter().find(|command| command.contains(CRON)).unwrap();
         let mut shell = Command::new("sh");
         shell
@@ -115,27 +114,25 @@ fn the_containers_run_each_job_of_their_crontab() {
                 "-c",
                 &format!("exec {}", command.replace("/etc/app/", "").replace("0.0.0.0:9746", "127.0.0.1:0")),
             ])
-            .current_dir(place.path(""));
+            .current_dir(dir.path(""));
         let _cron = Process::start(shell.env("PATH", &path).env("POLYLOCK_URL", redis.url()));
-        until("both have run", || {
-            ["send-report", "backup"].iter().all(|job| place.read("ran").contains(job))
-        });
+        until("both have run", || ["send-report", "backup"].iter().all(|job| dir.read("ran").contains(job)));
     }
 }
 
 #[test]
 #[ignore = "needs systemd: run `cargo xtask test`"]
-fn systemd_takes_the_service_and_the_timer() {
-    let place = Place::new();
-    let programs = programs(&place);
+fn systemd_accepts_the_service_and_the_timer() {
+    let dir = TestDir::new();
+    let programs = programs(&dir);
     for unit in ["hourly-report.service", "hourly-report.timer"] {
         let text = deploy(&format!("systemd/{unit}")).replace("/usr/local/bin", programs.to_str().unwrap());
-        fs::write(place.path(unit), text).unwrap();
+        fs::write(dir.path(unit), text).unwrap();
     }
     let mut verify = Command::new("systemd-analyze");
     // Without `--recursive-errors=no`, systemd-analyze also warns about the other units of this machine.
     verify.args(["verify", "--recursive-errors=no"]);
-    verify.args([place.path("hourly-report.service"), place.path("hourly-report.timer")]);
+    verify.args([dir.path("hourly-report.service"), dir.path("hourly-report.timer")]);
     let output = verify.output().expect("systemd-analyze is missing: `cargo xtask servers` installs it");
     assert!(output.status.success() && text(&output.stderr).is_empty(), "{output:?}");
 }
@@ -143,13 +140,13 @@ fn systemd_takes_the_service_and_the_timer() {
 #[test]
 #[ignore = "needs root and namespaces"]
 fn cron_on_three_machines_sends_one_report() {
-    let (redis, place) = (Redis::start(), Place::new());
-    let (folder, polylock, url) = (place.path(""), env!("CARGO_BIN_EXE_polylock"), redis.url());
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    let (folder, polylock, url) = (dir.path(""), env!("CARGO_BIN_EXE_polylock"), redis.url());
     let send =
         format!("{polylock:?} run report --once-per 1m --url {url} -- sh -c 'echo $POLYLOCK_SLOT >> sent'");
     // Each minute has a file with the exit codes of all machines.
     let line = format!("* * * * * root cd {}; {send}; echo $? >> ran.$(date +\\%M)\n", folder.display());
-    fs::write(place.path("report"), line).unwrap();
+    fs::write(dir.path("report"), line).unwrap();
     let start = "mount -t tmpfs none /run && mount --bind /dev/null /etc/crontab \
         && mount -t tmpfs none /var/spool/cron/crontabs && mount -t tmpfs none /etc/cron.d \
         && cp report /etc/cron.d && exec cron -f";
@@ -160,7 +157,7 @@ fn cron_on_three_machines_sends_one_report() {
         let mut files = fs::read_dir(&folder).unwrap().flatten();
         files.any(|file| {
             let name = file.file_name().into_string().unwrap();
-            name.starts_with("ran.") && place.read(&name) == "0\n0\n0\n"
+            name.starts_with("ran.") && dir.read(&name) == "0\n0\n0\n"
         })
     };
     // Allow several minutes, because cron starts jobs only when a minute begins, and one machine may have missed the
@@ -171,7 +168,7 @@ fn cron_on_three_machines_sends_one_report() {
         assert!(machines.iter_mut().all(Process::is_running), "cron has ended: {}", machines[0].errors());
         thread::sleep(Duration::from_millis(100));
     }
-    let sent = place.read("sent");
+    let sent = dir.read("sent");
     let slots: HashSet<_> = sent.lines().collect();
     assert!(!slots.is_empty() && slots.len() == sent.lines().count(), "{sent}");
 }

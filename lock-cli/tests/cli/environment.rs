@@ -11,42 +11,42 @@ use rustix::{
     process::{Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid},
 };
 
-use crate::support::{Place, Process, pid_in, polylock, runs, text, until};
+use crate::support::{Process, TestDir, pid_in, polylock, runs, text, until};
 
 /// Builds a command in which `launcher` runs a shell script with `polylock` as `$0`.
-fn by(launcher: &[&str], place: &Place, script: &str) -> Command {
+fn by(launcher: &[&str], dir: &TestDir, script: &str) -> Command {
     let mut command = Command::new(launcher[0]);
     command.args(&launcher[1..]).args(["sh", "-c", script]).arg(polylock().get_program());
-    command.env("POLYLOCK_URL", place.url()).current_dir(place.path("")).stdin(std::process::Stdio::null());
+    command.env("POLYLOCK_URL", dir.url()).current_dir(dir.path("")).stdin(std::process::Stdio::null());
     command
 }
 
 #[test]
 fn a_few_descriptors_are_enough() {
-    let place = Place::new();
-    let output = by(&["env"], &place, "ulimit -n 64; exec \"$0\" run n -- echo whole").output().unwrap();
+    let dir = TestDir::new();
+    let output = by(&["env"], &dir, "ulimit -n 64; exec \"$0\" run n -- echo whole").output().unwrap();
     assert_eq!(text(&output.stdout), "whole\n", "{output:?}");
 }
 
 /// In a container, `polylock run` may be the first process, which gets all orphans.
 #[test]
-fn neither_orphans_of_command_nor_others_stay_as_zombies() {
-    let place = Place::new();
+fn all_orphans_are_reaped() {
+    let dir = TestDir::new();
     // The first `sleep` is a child of the shell that becomes polylock.
     let script = "sleep 0.1 & echo $! > other; exec \"$0\" run n -- sh -c '(sleep 0.1 & echo $! > orphan); \
                   while [ -e /proc/$(cat other) ] || [ -e /proc/$(cat orphan) ]; do sleep 0.05; done'";
-    assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(0));
+    assert_eq!(Process::start(&mut by(&["env"], &dir, script)).code(), Some(0));
 }
 
 /// The shell's orphans are adopted by `polylock run`, which would get the orphans of COMMAND if the supervisor was
 /// killed.
 #[test]
-fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
-    let place = Place::new();
+fn children_of_a_shell_that_execs_polylock_are_not_killed() {
+    let dir = TestDir::new();
     let script = "(until [ -s pid ]; do kill -0 $$ || exit; sleep 0.01; done; (sleep 30 & echo $! > other)) & \
                   exec \"$0\" run n -- sh -c 'echo $$ > pid; until [ -s other ]; do sleep 0.01; done; kill $$'";
-    assert_eq!(Process::start(&mut by(&["env"], &place, script)).code(), Some(143));
-    let other = pid_in(&place.path("other"));
+    assert_eq!(Process::start(&mut by(&["env"], &dir, script)).code(), Some(143));
+    let other = pid_in(&dir.path("other"));
     assert!(runs(other));
     kill_process(other, Signal::KILL).unwrap();
 }
@@ -54,13 +54,13 @@ fn orphans_of_a_shell_that_became_the_run_are_left_alone() {
 /// The first process of a container may reap nobody but its own children.
 #[test]
 fn a_run_leaves_no_zombie_behind() {
-    let place = Place::new();
+    let dir = TestDir::new();
     // Adopt any process that a run leaves behind.
     set_child_subreaper(Some(getpid())).unwrap();
     for _ in 0..5 {
-        let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", "echo $PPID > supervisor"]));
+        let mut run = Process::start(&mut dir.run(&["n", "--", "sh", "-c", "echo $PPID > supervisor"]));
         assert_eq!(run.code(), Some(0));
-        let supervisor = pid_in(&place.path("supervisor"));
+        let supervisor = pid_in(&dir.path("supervisor"));
         assert_eq!(waitpid(Some(supervisor), WaitOptions::NOHANG).unwrap_err(), Errno::CHILD);
     }
     set_child_subreaper(None).unwrap();
@@ -71,15 +71,15 @@ fn a_run_leaves_no_zombie_behind() {
 #[test]
 #[ignore = "needs namespaces"]
 fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let container = ["unshare", "--map-root-user", "--pid", "--fork", "--kill-child"];
     let work = "read pid rest < /proc/self/stat; echo $pid > child; while :; do sleep 0.1; done";
-    fs::write(place.path("work"), work).unwrap();
+    fs::write(dir.path("work"), work).unwrap();
     // Keep the namespace alive, because its end would kill the survivors anyway.
     let script = "\"$0\" run n --max-hold=1s -- sh -c 'setsid sh work & wait'; echo $? > code; sleep 60";
-    let _container = Process::start(&mut by(&container, &place, script));
-    until("the run has ended", || place.read("code") == "79\n");
-    assert!(!runs(pid_in(&place.path("child"))));
+    let _container = Process::start(&mut by(&container, &dir, script));
+    until("the run has ended", || dir.read("code") == "79\n");
+    assert!(!runs(pid_in(&dir.path("child"))));
 }
 
 /// All unmapped users look like the same user inside the namespace. Here they include root, who owns `/`.
@@ -87,16 +87,16 @@ fn survivors_are_found_in_a_namespace_with_the_proc_of_another() {
 #[ignore = "needs root and namespaces"]
 fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_refused() {
     const USER: u32 = 4321;
-    let place = Place::new();
+    let dir = TestDir::new();
     for (directory, owner, mode) in
         [("", USER, 0o1777), ("theirs", USER + 1, 0o755), ("theirs/locks", USER, 0o700)]
     {
-        let _ = fs::create_dir(place.path(directory));
-        chown(place.path(directory), Some(owner), Some(owner)).unwrap();
-        fs::set_permissions(place.path(directory), fs::Permissions::from_mode(mode)).unwrap();
+        let _ = fs::create_dir(dir.path(directory));
+        chown(dir.path(directory), Some(owner), Some(owner)).unwrap();
+        fs::set_permissions(dir.path(directory), fs::Permissions::from_mode(mode)).unwrap();
     }
     // Make a copy that any user can execute.
-    fs::copy(polylock().get_program(), place.path("polylock")).unwrap();
+    fs::copy(polylock().get_program(), dir.path("polylock")).unwrap();
     let run = |directory: &str| {
         let mut run = Command::new("setpriv");
         run.args([
@@ -107,8 +107,8 @@ fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_re
             "--map-root-user",
             "./polylock",
         ]);
-        run.args(["run", "n", "--url", &format!("file://{}", place.path(directory).display()), "--", "true"]);
-        run.current_dir(place.path("")).output().unwrap()
+        run.args(["run", "n", "--url", &format!("file://{}", dir.path(directory).display()), "--", "true"]);
+        run.current_dir(dir.path("")).output().unwrap()
     };
     let output = run("mine");
     assert_eq!(output.status.code(), Some(0), "{output:?}");
@@ -120,7 +120,7 @@ fn in_a_namespace_without_root_a_directory_of_another_user_in_a_shared_one_is_re
 #[test]
 #[ignore = "needs namespaces"]
 fn a_hidden_boot_id_names_the_setting_of_systemd() {
-    let (place, mut run) = (Place::new(), Command::new("unshare"));
+    let (dir, mut run) = (TestDir::new(), Command::new("unshare"));
     run.args([
         "--map-root-user",
         "--mount",
@@ -129,9 +129,7 @@ fn a_hidden_boot_id_names_the_setting_of_systemd() {
         r#"mount -t tmpfs none /proc/sys && exec "$@""#,
         "sh",
     ]);
-    let output = run
-        .args([env!("CARGO_BIN_EXE_polylock"), "run", "n", "--url", &place.url(), "true"])
-        .output()
-        .unwrap();
+    let output =
+        run.args([env!("CARGO_BIN_EXE_polylock"), "run", "n", "--url", &dir.url(), "true"]).output().unwrap();
     assert!(text(&output.stderr).contains("ProcSubset=pid"), "{output:?}");
 }

@@ -10,7 +10,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::support::{Place, Process, Redis, command_of, pid_in, run_at, runs, supervisor_of, until};
+use crate::support::{Process, Redis, TestDir, command_of, pid_in, run_at, runs, supervisor_of, until};
 
 const LEASE: Duration = Duration::from_secs(5);
 /// The grace leaves half a second for killing the remaining processes, which is longer than a busy machine stalls.
@@ -104,17 +104,17 @@ fn no_two_commands_of_another_user_work_at_once() {
 }
 
 fn try_on_a_directory(commands: &[Awkward]) {
-    let place = Place::new();
-    try_all(&place, &place.url(), commands);
+    let dir = TestDir::new();
+    try_all(&dir, &dir.url(), commands);
 }
 
 fn try_on_redis(commands: &[Awkward]) {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     // Allow long timeouts, because this many processes are slow on a small machine.
-    try_all(&place, &format!("{}?connect_timeout=30s&request_timeout=2s", redis.url()), commands);
+    try_all(&dir, &format!("{}?connect_timeout=30s&request_timeout=2s", redis.url()), commands);
 }
 
-fn try_all(place: &Place, url: &str, commands: &[Awkward]) {
+fn try_all(dir: &TestDir, url: &str, commands: &[Awkward]) {
     let pairs = commands.iter().flat_map(|command| FAULTS.map(|fault| (command, fault)));
     let (pairs, broken) = (Mutex::new(pairs.enumerate()), Mutex::new(Vec::new()));
     let start = Instant::now();
@@ -125,7 +125,7 @@ fn try_all(place: &Place, url: &str, commands: &[Awkward]) {
                     let Some((number, ((name, command), fault))) = pairs.lock().unwrap().next() else {
                         return;
                     };
-                    let directory = place.path(&number.to_string());
+                    let directory = dir.path(&number.to_string());
                     fs::create_dir(&directory).unwrap();
                     let overlaps = try_one(url, &directory, command, fault);
                     if !overlaps.is_empty() {

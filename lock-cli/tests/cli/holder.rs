@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::support::{Place, Process, Redis, code, hold_at, polylock, run_at, runs, supervisor_of, text};
+use crate::support::{Process, Redis, TestDir, code, hold_at, polylock, run_at, runs, supervisor_of, text};
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_status_shows_holders_and_waiters() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let status = |arguments: &[&str]| {
         let output = polylock().arg("status").args(arguments).args(["--url", &redis.url()]).output().unwrap();
         assert_eq!(code(&output), 0, "{output:?}");
@@ -17,9 +17,9 @@ fn the_status_shows_holders_and_waiters() {
     };
     assert_eq!((status(&[]), status(&["orders/1"])), (String::new(), "orders/1: free\n".into()));
 
-    let _holder = hold_at(&redis.url(), &place, "orders/1");
+    let _holder = hold_at(&redis.url(), &dir, "orders/1");
     let arguments = ["orders/1", "-v", "--label", "next:1", "--", "true"];
-    let waiter = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
+    let waiter = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
     waiter.says("waiting for the lock, held by ");
     let all = status(&[]);
     let lines: Vec<_> = all.lines().collect();
@@ -34,10 +34,10 @@ fn the_status_shows_holders_and_waiters() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_holder_that_is_told_to_release_stops_its_command() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let arguments = ["n", "--ttl", "2s", "--", "sh", "-c", "touch held; exec sleep 300"];
-    let mut holder = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
-    crate::support::until("the lock is held", || place.path("held").exists());
+    let mut holder = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
+    crate::support::until("the lock is held", || dir.path("held").exists());
 
     let refused = polylock().args(["release", "n", "--url", &redis.url()]).output().unwrap();
     assert!(code(&refused) == 64 && text(&refused.stderr).contains("--force"), "{refused:?}");
@@ -53,7 +53,7 @@ fn a_holder_that_is_told_to_release_stops_its_command() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn many_holders_are_released_without_a_look_at_the_lock_for_each() {
+fn releasing_many_holders_does_not_read_the_status_for_each() {
     const READERS: usize = 50;
     let redis = Redis::start();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -79,10 +79,10 @@ fn many_holders_are_released_without_a_look_at_the_lock_for_each() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_stopped_holder_keeps_the_lock_until_its_lease_ends() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let arguments = ["n", "--ttl", "3s", "--grace", "6s", "--", "sh", "-c", "touch held; exec sleep 300"];
-    let holder = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
-    crate::support::until("the lock is held", || place.path("held").exists());
+    let holder = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
+    crate::support::until("the lock is held", || dir.path("held").exists());
     let supervisor = supervisor_of(holder.pid());
     holder.signal(Signal::STOP);
     let stopped = Instant::now();

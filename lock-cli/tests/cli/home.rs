@@ -6,50 +6,50 @@ use std::{
     process::{Command, Output},
 };
 
-use crate::support::{Place, code, polylock, text};
+use crate::support::{TestDir, code, polylock, text};
 
 /// Runs a job in a home directory. `modes` are the permissions of the home and of its `.local`.
-fn run_in_home(place: &Place, modes: [u32; 2]) -> Output {
-    fs::create_dir_all(place.path("home/.local")).unwrap();
+fn run_in_home(dir: &TestDir, modes: [u32; 2]) -> Output {
+    fs::create_dir_all(dir.path("home/.local")).unwrap();
     for (directory, mode) in [("", 0o755), ("home", modes[0]), ("home/.local", modes[1])] {
-        fs::set_permissions(place.path(directory), Permissions::from_mode(mode)).unwrap();
+        fs::set_permissions(dir.path(directory), Permissions::from_mode(mode)).unwrap();
     }
-    polylock().args(["run", "n", "--local", "echo", "hi"]).env("HOME", place.path("home")).output().unwrap()
+    polylock().args(["run", "n", "--local", "echo", "hi"]).env("HOME", dir.path("home")).output().unwrap()
 }
 
 #[test]
 fn any_mode_works_below_a_private_home() {
     for mode in [0o2775, 0o775, 0o777] {
-        let place = Place::new();
-        let output = run_in_home(&place, [0o700, mode]);
+        let dir = TestDir::new();
+        let output = run_in_home(&dir, [0o700, mode]);
         assert_eq!((text(&output.stdout), text(&output.stderr)), ("hi\n", ""), "{mode:o}");
-        assert!(place.path("home/.local/state/polylock/n.lock").exists());
+        assert!(dir.path("home/.local/state/polylock/n.lock").exists());
     }
 }
 
 #[test]
 fn jobs_says_when_it_found_nothing_because_no_server_is_set() {
     assert!(!fs::exists("/etc/polylock/url").unwrap(), "this test needs a machine without a default server");
-    let place = Place::new();
+    let dir = TestDir::new();
     for (arguments, exit_code, has_hint) in
         [(&["jobs"][..], 0, true), (&["jobs", "n"], 1, true), (&["jobs", "--local"], 0, false)]
     {
-        let output = polylock().args(arguments).env("HOME", place.path("")).output().unwrap();
+        let output = polylock().args(arguments).env("HOME", dir.path("")).output().unwrap();
         assert_eq!((code(&output), text(&output.stdout)), (exit_code, ""), "{output:?}");
         assert_eq!(text(&output.stderr).contains("only at local jobs"), has_hint, "{output:?}");
     }
 }
 
 #[test]
-fn without_a_usable_home_one_line_says_what_to_write() {
-    let place = Place::new();
-    fs::write(place.path("file"), "").unwrap();
+fn the_error_for_an_unusable_home_suggests_a_url() {
+    let dir = TestDir::new();
+    fs::write(dir.path("file"), "").unwrap();
     let run = || {
         let mut command = polylock();
         command.args(["run", "n", "--local", "true"]);
         command
     };
-    for output in [run().env_remove("HOME").output(), run().env("HOME", place.path("file")).output()] {
+    for output in [run().env_remove("HOME").output(), run().env("HOME", dir.path("file")).output()] {
         let output = output.unwrap();
         let said = text(&output.stderr);
         assert!(code(&output) == 64 && said.lines().count() == 1, "{output:?}");
@@ -59,18 +59,18 @@ fn without_a_usable_home_one_line_says_what_to_write() {
 
 #[test]
 fn the_file_of_a_time_zone_has_a_size_limit() {
-    let place = Place::new();
-    fs::create_dir(place.path("zones")).unwrap();
-    File::create(place.path("zones/Large")).unwrap().set_len(1024 * 1024).unwrap();
-    let path = format!(":{}", place.path("zones/Large").display());
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("zones")).unwrap();
+    File::create(dir.path("zones/Large")).unwrap().set_len(1024 * 1024).unwrap();
+    let path = format!(":{}", dir.path("zones/Large").display());
     for (zone, flags, problem) in [
         (&*path, &[][..], "larger than 256 KiB"),
         ("Large", &[], "larger than 256 KiB"),
         ("UTC", &["--time-zone=Large"], "larger than 256 KiB"),
         ("/dev/null", &[], "not a regular file"),
     ] {
-        let mut run = place.run(&[&["n", "--schedule=@daily"], flags, &["true"]].concat());
-        let output = run.env("TZ", zone).env("TZDIR", place.path("zones")).output().unwrap();
+        let mut run = dir.run(&[&["n", "--schedule=@daily"], flags, &["true"]].concat());
+        let output = run.env("TZ", zone).env("TZDIR", dir.path("zones")).output().unwrap();
         assert!(code(&output) == 64 && text(&output.stderr).contains(problem), "{zone}: {output:?}");
     }
 }
@@ -79,9 +79,9 @@ fn the_file_of_a_time_zone_has_a_size_limit() {
 #[test]
 #[ignore = "needs namespaces"]
 fn an_ordinary_user_is_advised_to_use_a_persistent_directory() {
-    let place = Place::new();
-    fs::set_permissions(place.path(""), Permissions::from_mode(0o500)).unwrap();
-    for server in ["--local".into(), format!("--url={}?trust_users=true", place.url())] {
+    let dir = TestDir::new();
+    fs::set_permissions(dir.path(""), Permissions::from_mode(0o500)).unwrap();
+    for server in ["--local".into(), format!("--url={}?trust_users=true", dir.url())] {
         let mut run = Command::new("unshare");
         run.args(["--map-user=33", env!("CARGO_BIN_EXE_polylock"), "run", "n", &server, "true"]);
         let output = run.env_remove("HOME").output().unwrap();

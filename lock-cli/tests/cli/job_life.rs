@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use crate::{
     jobs::{ask, runs},
-    support::{Place, Process, Redis, code, text, until},
+    support::{Process, Redis, TestDir, code, text, until},
 };
 
 /// Starts a job whose COMMAND records TERM in the file `term`, and exits with 0 when the file `enough` appears.
-fn slow_job(place: &Place, flags: &[&str]) -> Process {
+fn slow_job(dir: &TestDir, flags: &[&str]) -> Process {
     let script = "trap 'touch term' TERM; echo >> began; until [ -e enough ]; do sleep 0.01; done; true";
-    let process = Process::start(&mut place.run(&[&["n"], flags, &["--", "sh", "-c", script]].concat()));
-    until("COMMAND runs", || place.path("began").exists());
+    let process = Process::start(&mut dir.run(&[&["n"], flags, &["--", "sh", "-c", script]].concat()));
+    until("COMMAND runs", || dir.path("began").exists());
     process
 }
 
@@ -25,11 +25,11 @@ fn job(url: &str) -> Value {
 
 #[test]
 fn a_run_that_exits_with_0_after_term_says_that_it_is_not_done() {
-    let place = Place::new();
-    let mut run = slow_job(&place, &["--once=v1"]);
+    let dir = TestDir::new();
+    let mut run = slow_job(&dir, &["--once=v1"]);
     run.signal(Signal::TERM);
-    until("TERM is passed on", || place.path("term").exists());
-    fs::write(place.path("enough"), "").unwrap();
+    until("TERM is passed on", || dir.path("term").exists());
+    fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(143));
     run.says("is not done, although COMMAND exited with 0");
 }
@@ -37,34 +37,34 @@ fn a_run_that_exits_with_0_after_term_says_that_it_is_not_done() {
 #[test]
 fn a_drained_run_is_undisturbed_and_done_and_no_other_begins() {
     for flags in [&["--once=v1"][..], &["--repeat", "--once-per=1s"]] {
-        let place = Place::new();
-        let mut run = slow_job(&place, &[flags, &["--drain=5m"]].concat());
+        let dir = TestDir::new();
+        let mut run = slow_job(&dir, &[flags, &["--drain=5m"]].concat());
         run.signal(Signal::TERM);
         run.says("waiting for it to finish");
         run.signal(Signal::TERM);
         let began = SystemTime::now();
         until("another time has come", || began.elapsed().unwrap().as_secs() >= 1);
-        fs::write(place.path("enough"), "").unwrap();
+        fs::write(dir.path("enough"), "").unwrap();
         assert_eq!(run.code(), Some(0));
-        assert_eq!((place.path("term").exists(), &*place.read("began")), (false, "\n"));
-        assert_eq!(runs(&place.url(), "n")[0]["result"], "done");
+        assert_eq!((dir.path("term").exists(), &*dir.read("began")), (false, "\n"));
+        assert_eq!(runs(&dir.url(), "n")[0]["result"], "done");
     }
 }
 
 #[test]
 fn a_run_is_stopped_when_its_drain_is_over() {
-    let place = Place::new();
-    let mut run = slow_job(&place, &["--once=v1", "--drain=10ms", "--grace=200ms"]);
+    let dir = TestDir::new();
+    let mut run = slow_job(&dir, &["--once=v1", "--drain=10ms", "--grace=200ms"]);
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
     run.says("--drain is over");
-    assert_eq!(runs(&place.url(), "n")[0]["result"], "interrupted");
+    assert_eq!(runs(&dir.url(), "n")[0]["result"], "interrupted");
 }
 
 #[test]
 fn the_next_machine_waits_for_the_retry_unless_it_may_not_wait() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     let run = |flags: &[&str]| ask(&url, &[&["run", "n", "--once=v1"], flags].concat());
     assert_eq!(run(&["--retry-after=1h", "false"]).0, 1);
     assert!(ask(&url, &["jobs"]).1.contains("attempt 2 in 59m"));
@@ -79,13 +79,13 @@ fn the_next_machine_waits_for_the_retry_unless_it_may_not_wait() {
 
 #[test]
 fn a_paused_job_is_skipped_with_a_message_until_it_is_resumed() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     assert_eq!(ask(&url, &["pause", "n"]).0, 1);
-    let _running = slow_job(&place, &["--once=v1"]);
+    let _running = slow_job(&dir, &["--once=v1"]);
     let (code, said) = ask(&url, &["pause", "n", "--for", "2h", "--label", "ops"]);
     assert!(code == 0 && said.ends_with("the run that is in progress continues\n"), "{said}");
-    fs::write(place.path("enough"), "").unwrap();
+    fs::write(dir.path("enough"), "").unwrap();
 
     let run = || ask(&url, &["run", "n", "--once=v2", "--skip-exit-code=9", "echo", "ran"]);
     let (code, said) = run();
@@ -115,8 +115,8 @@ fn a_pause_that_the_user_of_the_job_may_not_read_gets_a_warning() {
 
 #[test]
 fn an_edited_schedule_is_shown_in_its_zone_and_waits_for_its_next_time() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     let run = |schedule: &str, flag: &str| {
         ask(&url, &["run", "n", "--schedule", schedule, "--time-zone=Asia/Kolkata", flag, "echo", "ran"])
     };
@@ -139,12 +139,12 @@ fn an_edited_schedule_is_shown_in_its_zone_and_waits_for_its_next_time() {
 
 #[test]
 fn a_start_that_follows_cron_tz_suggests_the_time_zone_flag() {
-    let place = Place::new();
+    let dir = TestDir::new();
     for (name, zone, is_told) in [("cronie", "Asia/Kolkata", true), ("debian", "UTC", false)] {
         let now = Timestamp::now().to_zoned_datetime(TimeZone::get(zone).unwrap());
         let hours = [&now, &now.checked_add(1.hour()).unwrap()].map(|time| time.hour());
         let schedule = format!("* {},{} * * *", hours[0], hours[1]);
-        let mut run = place.run(&[name, "--schedule", &schedule, "true"]);
+        let mut run = dir.run(&[name, "--schedule", &schedule, "true"]);
         let output = run.envs([("TZ", "UTC"), ("CRON_TZ", "Asia/Kolkata")]).output().unwrap();
         assert_eq!(code(&output), 0);
         assert_eq!(text(&output.stderr).contains("Add --time-zone Asia/Kolkata"), is_told, "{output:?}");
@@ -154,8 +154,8 @@ fn a_start_that_follows_cron_tz_suggests_the_time_zone_flag() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_move_to_another_backend_repeats_no_job_and_keeps_tokens_growing() {
-    let (redis, place) = (Redis::start(), Place::new());
-    let (from, to) = (redis.url(), place.url());
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    let (from, to) = (redis.url(), dir.url());
     let token = |url: &str, name: &str, flag: &str| {
         let (code, said) = ask(url, &["run", name, flag, "printenv", "POLYLOCK_FENCING_TOKEN"]);
         assert_eq!(code, 0, "{said}");
@@ -188,8 +188,8 @@ fn a_target_that_cannot_raise_its_tokens_says_so() {
 
 #[test]
 fn a_dry_run_promises_no_time_within_a_pause() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     let run = |flag| ask(&url, &["run", "n", "--schedule=@daily", "--time-zone=UTC", flag, "true"]).1;
     assert_eq!(run("-x"), "");
     assert_eq!(ask(&url, &["pause", "n"]).0, 0);

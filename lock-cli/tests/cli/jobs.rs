@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Place, Process, Redis, code, free_port, polylock, run_at, text, until};
+use crate::support::{Process, Redis, TestDir, code, free_port, polylock, run_at, text, until};
 
 /// Runs polylock, and returns its exit code and all of its output.
 pub(crate) fn ask(url: &str, arguments: &[&str]) -> (i32, String) {
@@ -21,12 +21,12 @@ pub(crate) fn runs(url: &str, name: &str) -> Vec<Value> {
 
 #[test]
 fn each_result_is_shown() {
-    let place = Place::new();
-    let (url, name) = (place.url(), r#"a "job" \ ä"#);
+    let dir = TestDir::new();
+    let (url, name) = (dir.url(), r#"a "job" \ ä"#);
     let job = |flags: &[&str], script: &str| {
         let words =
             [&[name, "--once=v1", "--attempts=9", "--label=web-2"], flags, &["sh", "-c", script]].concat();
-        Process::start(&mut place.run(&words))
+        Process::start(&mut dir.run(&words))
     };
     assert_eq!(ask(&url, &["jobs", name]).0, 1);
     assert_eq!(job(&[], "exit 3").code(), Some(3));
@@ -45,7 +45,7 @@ fn each_result_is_shown() {
     assert_eq!(slow.code(), Some(124));
     slow.says("timed out after 10ms");
     let mut killed = job(&[], "touch started; exec sleep 600");
-    until("the job runs", || place.path("started").exists());
+    until("the job runs", || dir.path("started").exists());
     assert_eq!(runs(&url, name)[0]["result"], "running");
     killed.signal(Signal::KILL);
     killed.code();
@@ -62,8 +62,8 @@ fn each_result_is_shown() {
 
 #[test]
 fn a_job_that_is_done_can_run_again() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     let run = |flags: &[&str]| ask(&url, &[&["run", "n", "--once=v1"], flags, &["echo", "ran"]].concat()).1;
     assert_eq!([run(&[]), run(&[]), run(&["--again"]), run(&[])], ["ran\n", "", "ran\n", ""]);
     assert_eq!(ask(&url, &["reset", "n", "--once", "v2"]).0, 1);
@@ -98,10 +98,10 @@ fn a_completion_by_a_wrong_clock_is_shown_and_repaired() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_user_who_may_not_write_the_list_of_jobs_can_run_them() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     assert!(redis.ask("ACL SETUSER app on >pw ~polylock:{app-* &* +@all").starts_with("+OK"));
     let url = redis.url().replace("://", "://app:pw@");
-    let output = run_at(&url, &place.path(""), &["app-report", "--once=v1", "true"]).output().unwrap();
+    let output = run_at(&url, &dir.path(""), &["app-report", "--once=v1", "true"]).output().unwrap();
     assert_eq!((code(&output), text(&output.stderr)), (0, ""));
     assert_eq!(runs(&url, "app-report")[0]["result"], "done");
     assert!(ask(&redis.url(), &["jobs"]).1.contains("no job has run"));

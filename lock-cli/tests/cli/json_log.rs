@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Place, Process, code, hold_at, polylock, text};
+use crate::support::{Process, TestDir, code, hold_at, polylock, text};
 
 fn events(log: &str) -> Vec<Value> {
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -21,7 +21,7 @@ fn first<'a>(events: &'a [Value], name: &str, message: &str) -> &'a Value {
 fn a_run_logs_its_start_and_its_end() {
     let script = "env | grep SHIM; printf $POLYLOCK_FENCING_TOKEN; sleep 0.1; exit 3";
     let arguments = ["n", "--log-format", "json", "--once=v1", "--label=web-2", "sh", "-c", script];
-    let output = Place::new().run(&arguments).output().unwrap();
+    let output = TestDir::new().run(&arguments).output().unwrap();
     let events = events(text(&output.stderr));
     let [start, end] = ["run started", "run ended"].map(|message| first(&events, "n", message));
     for event in [start, end] {
@@ -35,8 +35,8 @@ fn a_run_logs_its_start_and_its_end() {
 
 #[test]
 fn errors_and_verbose_events_are_json_without_control_characters() {
-    let (place, program) = (Place::new(), "no\n\"such\"\u{9b}\u{7f}");
-    let output = place.run(&["n", "--log-format=json", "-vvv", "--", program]).output().unwrap();
+    let (dir, program) = (TestDir::new(), "no\n\"such\"\u{9b}\u{7f}");
+    let output = dir.run(&["n", "--log-format=json", "-vvv", "--", program]).output().unwrap();
     let log = text(&output.stderr);
     assert!(
         events(log)
@@ -50,12 +50,12 @@ fn errors_and_verbose_events_are_json_without_control_characters() {
 
 #[test]
 fn a_replica_logs_plain_and_overlapping_runs() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let crontab =
         "# name: a\n* * * * * * true\n# name: b\n# polylock: --overlap --timeout 10ms\n* * * * * * sleep 600";
-    fs::write(place.path("crontab"), crontab).unwrap();
-    let arguments = ["cron", "--log-format=json", "--url", &place.url()];
-    let replica = Process::start(polylock().args(arguments).arg(place.path("crontab")));
+    fs::write(dir.path("crontab"), crontab).unwrap();
+    let arguments = ["cron", "--log-format=json", "--url", &dir.url()];
+    let replica = Process::start(polylock().args(arguments).arg(dir.path("crontab")));
     replica.says(r#""result":"done""#);
     replica.says(r#""result":"timed-out""#);
     replica.signal(Signal::HUP);
@@ -69,14 +69,14 @@ fn a_replica_logs_plain_and_overlapping_runs() {
 
 #[test]
 fn a_skipped_run_logs_its_reason() {
-    let place = Place::new();
-    let _holder = hold_at(&place.url(), &place, "taken");
-    assert!(place.run(&["job", "--once=v1", "true"]).status().unwrap().success());
-    assert!(polylock().args(["pause", "job", "--url", &place.url()]).output().unwrap().status.success());
+    let dir = TestDir::new();
+    let _holder = hold_at(&dir.url(), &dir, "taken");
+    assert!(dir.run(&["job", "--once=v1", "true"]).status().unwrap().success());
+    assert!(polylock().args(["pause", "job", "--url", &dir.url()]).output().unwrap().status.success());
     for (name, flag, reason) in
         [("taken", "--no-wait", "busy"), ("job", "--once=v1", "already done"), ("job", "--once=v2", "paused")]
     {
-        let output = place.run(&[name, flag, "--log-format=json", "true"]).output().unwrap();
+        let output = dir.run(&[name, flag, "--log-format=json", "true"]).output().unwrap();
         let events = events(text(&output.stderr));
         assert!(
             first(&events, name, "run skipped")["reason"].as_str().unwrap().contains(reason),

@@ -9,7 +9,7 @@ use std::{
 use lock_conformance::ServerAction;
 use rustix::process::{Signal, kill_process};
 
-use crate::support::{Place, Process, Redis, pid_in, polylock, run_at, runs, supervisor_of, text, until};
+use crate::support::{Process, Redis, TestDir, pid_in, polylock, run_at, runs, supervisor_of, text, until};
 
 const TTL: Duration = Duration::from_millis(1200);
 /// COMMAND is killed a quarter of the grace before the lock expires, which is longer than a busy machine stalls.
@@ -24,9 +24,9 @@ const STUBBORN: &str = "trap 'echo TERM >> got' TERM; echo $$ > pid; \
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_whose_key_is_gone_ends_command_within_the_grace() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = start(&redis, &place, STUBBORN);
-    let (command, child) = (pid_in(&place.path("pid")), pid_in(&place.path("child")));
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = start(&redis, &dir, STUBBORN);
+    let (command, child) = (pid_in(&dir.path("pid")), pid_in(&dir.path("child")));
     let start = Instant::now();
     redis.ask("FLUSHALL");
     until("all of it is dead", || !run.is_running() || !runs(command) && !runs(child));
@@ -34,16 +34,16 @@ fn a_lock_whose_key_is_gone_ends_command_within_the_grace() {
     assert!(start.elapsed() < TTL / 3 + GRACE, "{:?}", start.elapsed());
     assert!(!runs(command) && !runs(child));
     assert_eq!(run.code(), Some(79));
-    assert_eq!(place.read("got"), "TERM\n");
+    assert_eq!(dir.read("got"), "TERM\n");
     run.says("was lost: the server no longer has it");
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = start(&redis, &place, STUBBORN);
-    let (command, child) = (pid_in(&place.path("pid")), pid_in(&place.path("child")));
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = start(&redis, &dir, STUBBORN);
+    let (command, child) = (pid_in(&dir.path("pid")), pid_in(&dir.path("child")));
     let key = polylock().args(["key", "n", "--url", &redis.url()]).output().unwrap().stdout;
     // PTTL returns the remaining time, which is negative if the key does not exist.
     let look = || redis.ask(&format!("PTTL {}", text(&key).trim()));
@@ -59,7 +59,7 @@ fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on()
     look();
     let statistics = redis.ask("INFO stats");
     assert!(statistics.contains("\nexpired_keys:0\r"), "the lock was free after {dead:?}: {statistics}");
-    assert_eq!(place.read("got"), "TERM\n");
+    assert_eq!(dir.read("got"), "TERM\n");
     assert!(dead > TTL / 2, "the last renewal was a third of the ttl ago at the most: {dead:?}");
     assert_eq!(run.code(), Some(79));
 }
@@ -67,10 +67,10 @@ fn a_server_that_hangs_past_the_lease_ends_command_before_the_lock_can_pass_on()
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_error_of_the_failed_renewals_is_shown_with_the_loss() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     let arguments = ["n", "--ttl=6s", "--", "sh", "-c", "echo $$ > pid; exec sleep 600"];
-    let mut run = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
-    pid_in(&place.path("pid"));
+    let mut run = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
+    pid_in(&dir.path("pid"));
     redis.ask("CONFIG SET min-replicas-to-write 1");
     assert_eq!(run.code(), Some(79));
     run.says("was lost: no renewal was confirmed");
@@ -80,23 +80,23 @@ fn the_error_of_the_failed_renewals_is_shown_with_the_loss() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn a_command_that_obeys_has_its_time_to_end_and_the_code_still_says_lost() {
-    let (place, redis) = (Place::new(), Redis::start());
+fn a_command_gets_the_grace_after_a_loss_and_the_exit_code_says_lost() {
+    let (dir, redis) = (TestDir::new(), Redis::start());
     let script =
         "trap 'sleep 0.1; echo tidied > got; exit 0' TERM; echo $$ > pid; while :; do sleep 0.01; done";
-    let mut run = start(&redis, &place, script);
-    pid_in(&place.path("pid"));
+    let mut run = start(&redis, &dir, script);
+    pid_in(&dir.path("pid"));
     redis.ask("FLUSHALL");
     assert_eq!(run.code(), Some(79));
-    assert_eq!(place.read("got"), "tidied\n");
+    assert_eq!(dir.read("got"), "tidied\n");
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_loss_ends_command_while_its_supervisor_is_stopped() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = start(&redis, &place, STUBBORN);
-    let (command, child) = (pid_in(&place.path("pid")), pid_in(&place.path("child")));
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = start(&redis, &dir, STUBBORN);
+    let (command, child) = (pid_in(&dir.path("pid")), pid_in(&dir.path("child")));
     kill_process(supervisor_of(run.pid()), Signal::STOP).unwrap();
     redis.ask("FLUSHALL");
     assert_eq!(run.code(), Some(79));
@@ -105,27 +105,27 @@ fn a_loss_ends_command_while_its_supervisor_is_stopped() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn a_loss_found_at_the_release_takes_the_place_of_success_only() {
-    let (place, redis) = (Place::new(), Redis::start());
+fn a_loss_found_at_the_release_replaces_only_the_exit_code_0() {
+    let (dir, redis) = (TestDir::new(), Redis::start());
     for (own, expected) in [("0", 79), ("3", 3)] {
         let script = format!("touch held; while ! [ -e gone ]; do sleep 0.01; done; exit {own}");
         let arguments = ["n", "--ttl=1h", "--", "sh", "-c", &script];
-        let mut run = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
-        until("the lock is held", || place.path("held").exists());
+        let mut run = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
+        until("the lock is held", || dir.path("held").exists());
         redis.ask("FLUSHALL");
-        fs::write(place.path("gone"), "").unwrap();
+        fs::write(dir.path("gone"), "").unwrap();
         assert_eq!(run.code(), Some(expected));
         run.says("was lost");
-        fs::remove_file(place.path("gone")).unwrap();
-        fs::remove_file(place.path("held")).unwrap();
+        fs::remove_file(dir.path("gone")).unwrap();
+        fs::remove_file(dir.path("held")).unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_is_held_through_many_leases_while_its_server_answers() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let runs = [redis.url(), place.url()].map(|url| {
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let runs = [redis.url(), dir.url()].map(|url| {
         let mut run = polylock();
         run.args(["run", "n", "--ttl=5s", "--url", &url, "--", "sh", "-c", "sleep 11; echo whole"]);
         run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
@@ -139,13 +139,13 @@ fn a_lock_is_held_through_many_leases_while_its_server_answers() {
 
 #[test]
 fn reaching_max_hold_ends_command() {
-    let place = Place::new();
-    let output = place.run(&["n", "--max-hold=200ms", "--", "sleep", "30"]).output().unwrap();
+    let dir = TestDir::new();
+    let output = dir.run(&["n", "--max-hold=200ms", "--", "sleep", "30"]).output().unwrap();
     assert_eq!(output.status.code(), Some(79));
     assert!(text(&output.stderr).contains("as `max_hold` allows"), "{output:?}");
 }
 
-fn start(redis: &Redis, place: &Place, script: &str) -> Process {
+fn start(redis: &Redis, dir: &TestDir, script: &str) -> Process {
     let arguments = [&TERMS[..], &["--", "sh", "-c", script]].concat();
-    Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments))
+    Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments))
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Place, Process, Redis, polylock, run_at, text, until};
+use crate::support::{Process, Redis, TestDir, polylock, run_at, text, until};
 
 const POLYLOCK: &str = env!("CARGO_BIN_EXE_polylock");
 
@@ -15,7 +15,7 @@ fn nested<'a>(runs: &[&'a str]) -> Vec<&'a str> {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn runs_of_any_depth_and_kind_succeed_or_fail_at_once() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     for (runs, code) in [
         (&["n", "n"][..], 64),
         (&["n", "other"], 0),
@@ -29,7 +29,7 @@ fn runs_of_any_depth_and_kind_succeed_or_fail_at_once() {
         (&["n", "n --once-per 1h --repeat"], 64),
         (&["n --once v1", "n --once v2"], 64),
     ] {
-        let mut run = Process::start(&mut run_at(&redis.url(), &place.path(""), &nested(runs)));
+        let mut run = Process::start(&mut run_at(&redis.url(), &dir.path(""), &nested(runs)));
         assert_eq!(run.code(), Some(code), "{runs:?}: {}", run.errors());
         if code == 64 {
             run.says("wait for ever");
@@ -40,17 +40,17 @@ fn runs_of_any_depth_and_kind_succeed_or_fail_at_once() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_reader_does_not_wait_behind_a_writer_that_waits_for_its_ancestor() {
-    let (redis, place) = (Redis::start(), Place::new());
-    let start = |arguments: &[&str]| Process::start(&mut run_at(&redis.url(), &place.path(""), arguments));
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    let start = |arguments: &[&str]| Process::start(&mut run_at(&redis.url(), &dir.path(""), arguments));
     let script = "touch held; while ! [ -e queued ]; do sleep 0.01; done; \"$0\" run n --shared -- true";
     let mut reader = start(&["n", "--shared", "--", "sh", "-c", script, POLYLOCK]);
-    until("the reader holds the lock", || place.path("held").exists());
+    until("the reader holds the lock", || dir.path("held").exists());
     let mut writer = start(&["n", "--", "true"]);
     until("the writer waits", || {
         text(&polylock().args(["status", "n", "--url", &redis.url()]).output().unwrap().stdout)
             .contains("waiting")
     });
-    fs::write(place.path("queued"), "").unwrap();
+    fs::write(dir.path("queued"), "").unwrap();
     assert_eq!((reader.code(), writer.code()), (Some(64), Some(0)), "{}", reader.errors());
 }
 
@@ -64,9 +64,9 @@ mod memcached {
     #[test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_run_inside_its_own_lock_fails() {
-        let (server, place) = (Memcached::start().unwrap(), Place::new());
+        let (server, dir) = (Memcached::start().unwrap(), TestDir::new());
         let mut run =
-            Process::start(&mut run_at(&server.url(None), &place.path(""), &nested(&["n", "other", "n"])));
+            Process::start(&mut run_at(&server.url(None), &dir.path(""), &nested(&["n", "other", "n"])));
         assert_eq!(run.code(), Some(64), "{}", run.errors());
     }
 }

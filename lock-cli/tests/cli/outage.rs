@@ -8,15 +8,15 @@ use std::{
 use lock_conformance::ServerAction;
 use rustix::process::Signal;
 
-use crate::support::{Place, Process, Redis, code, free_port, run_at, until};
+use crate::support::{Process, Redis, TestDir, code, free_port, run_at, until};
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_run_with_a_timeout_waits_for_the_server() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     redis.act(ServerAction::Kill);
     let arguments = ["n", "-v", "--wait=1h", "--", "sh", "-c", "exit 3"];
-    let mut run = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
+    let mut run = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
     run.says("the server cannot be reached; trying again");
     redis.act(ServerAction::Start);
     assert_eq!(run.code(), Some(3));
@@ -25,22 +25,22 @@ fn a_run_with_a_timeout_waits_for_the_server() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_lock_is_released_when_the_server_is_back() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&dir, &redis, "300ms", &[], 3);
     run.says("could not release");
     // The outage is much longer than the timeout of a request.
     thread::sleep(Duration::from_secs(3));
     redis.ask("REPLICAOF NO ONE");
     assert_eq!(run.code(), Some(3));
-    let next = run_at(&redis.url(), &place.path(""), &["n", "--no-wait", "--", "true"]).output().unwrap();
+    let next = run_at(&redis.url(), &dir.path(""), &["n", "--no-wait", "--", "true"]).output().unwrap();
     assert_eq!(code(&next), 0, "{}", run.errors());
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &[], 3);
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&dir, &redis, "300ms", &[], 3);
     run.says("could not release");
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(3));
@@ -50,8 +50,8 @@ fn a_signal_ends_the_retries_and_the_code_of_command_is_kept() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, "3s", &[], 3);
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&dir, &redis, "3s", &[], 3);
     until("the release is refused", || redis.ask("INFO errorstats").contains("READONLY"));
     let since = Instant::now();
     run.signal(Signal::TERM);
@@ -64,14 +64,14 @@ fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_during_the_release_does_not_hide_a_loss() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     let url = format!("{}?ttl=1h&request_timeout=1m", redis.url());
     let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done";
-    let mut run = Process::start(&mut run_at(&url, &place.path(""), &["n", "--", "sh", "-c", script]));
-    until("the lock is held", || place.path("held").exists());
+    let mut run = Process::start(&mut run_at(&url, &dir.path(""), &["n", "--", "sh", "-c", script]));
+    until("the lock is held", || dir.path("held").exists());
     redis.ask("FLUSHALL");
     redis.ask("CLIENT PAUSE 60000 WRITE");
-    fs::write(place.path("enough"), "").unwrap();
+    fs::write(dir.path("enough"), "").unwrap();
     until("the release waits", || redis.ask("INFO clients").contains("blocked_clients:1"));
     let since = Instant::now();
     run.signal(Signal::TERM);
@@ -85,8 +85,8 @@ fn a_signal_during_the_release_does_not_hide_a_loss() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_signal_before_a_success_is_recorded_is_reported() {
-    let (place, redis) = (Place::new(), Redis::start());
-    let mut run = end_command_during_an_outage(&place, &redis, "300ms", &["--once=v1"], 0);
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let mut run = end_command_during_an_outage(&dir, &redis, "300ms", &["--once=v1"], 0);
     until("the record is refused", || redis.ask("INFO errorstats").contains("READONLY"));
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
@@ -95,7 +95,7 @@ fn a_signal_before_a_success_is_recorded_is_reported() {
 
 /// Lets COMMAND exit with `code` while the server refuses all writes.
 fn end_command_during_an_outage(
-    place: &Place,
+    dir: &TestDir,
     redis: &Redis,
     request_timeout: &str,
     options: &[&str],
@@ -104,10 +104,10 @@ fn end_command_during_an_outage(
     let url = format!("{}?ttl=1h&request_timeout={request_timeout}", redis.url());
     let script = format!("touch held; while ! [ -e enough ]; do sleep 0.01; done; exit {code}");
     let arguments = [&["n", "-v"], options, &["--", "sh", "-c", &script]].concat();
-    let run = Process::start(&mut run_at(&url, &place.path(""), &arguments));
-    until("the lock is held", || place.path("held").exists());
+    let run = Process::start(&mut run_at(&url, &dir.path(""), &arguments));
+    until("the lock is held", || dir.path("held").exists());
     // A replica keeps its data and refuses all writes, as in a failover.
     redis.ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
-    fs::write(place.path("enough"), "").unwrap();
+    fs::write(dir.path("enough"), "").unwrap();
     run
 }

@@ -6,29 +6,29 @@ use lock_conformance::{Distance, Server, servers};
 use rustix::process::Signal;
 
 use crate::{
-    check::{check, patient, steps},
-    support::{Place, Process, polylock, text, until},
+    check::{check, steps, with_long_timeouts},
+    support::{Process, TestDir, polylock, text, until},
 };
 
 /// Returns the status of the locks that are held or waited for.
 fn held(url: &str) -> String {
-    let output = polylock().args(["status", "--url", &patient(url)]).output().unwrap();
+    let output = polylock().args(["status", "--url", &with_long_timeouts(url)]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     text(&output.stdout).into()
 }
 
 #[test]
 fn the_report_says_what_was_tested_and_what_remains() {
-    let place = Place::new();
-    let (_, report) = check(&place.url());
+    let dir = TestDir::new();
+    let (_, report) = check(&dir.url());
     for count in ["clients", "used_rounds", "fresh_rounds", "tokens", "records"] {
         assert!(report["race"][count].as_u64() > Some(0), "{count}: {report:#}");
     }
-    let output = polylock().args(["check", &patient(&place.url())]).output().unwrap();
+    let output = polylock().args(["check", &with_long_timeouts(&dir.url())]).output().unwrap();
     for part in ["2 for fresh names", "cannot prove that there is none", "their state files for an hour"] {
         assert!(text(&output.stdout).contains(part), "{part}: {output:?}");
     }
-    assert_eq!(held(&place.url()), "");
+    assert_eq!(held(&dir.url()), "");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn an_interrupted_check_releases_its_locks() {
     let redis = servers::Redis::start(&[]).unwrap();
     let distance = Distance::to(redis.wire().unwrap(), Duration::from_millis(300)).unwrap();
     let mut check =
-        Process::start(polylock().args(["check", &patient(&redis.url(Some(distance.address())))]));
+        Process::start(polylock().args(["check", &with_long_timeouts(&redis.url(Some(distance.address())))]));
     until("the race has a winner", || {
         redis.command(&["EXISTS", "polylock:{polylock-check/0-race}"]).unwrap().contains('1')
     });

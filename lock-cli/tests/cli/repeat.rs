@@ -6,19 +6,19 @@ use rustix::process::Signal;
 
 use crate::{
     jobs::runs,
-    support::{Place, Process, Redis, run_at, until},
+    support::{Process, Redis, TestDir, run_at, until},
 };
 
-fn replica(url: &str, place: &Place, label: &str, flags: &[&str], script: &str) -> Process {
+fn replica(url: &str, dir: &TestDir, label: &str, flags: &[&str], script: &str) -> Process {
     let words =
         [&["report", "--repeat", "--label", label], flags, &["--", "sh", "-c", script, label]].concat();
-    Process::start(&mut run_at(url, &place.path(""), &words))
+    Process::start(&mut run_at(url, &dir.path(""), &words))
 }
 
 /// Returns the lines of the file `log`, grouped by the slot that each line begins with.
-fn by_slot(place: &Place) -> BTreeMap<i64, Vec<String>> {
+fn by_slot(dir: &TestDir) -> BTreeMap<i64, Vec<String>> {
     let mut slots = BTreeMap::<_, Vec<_>>::new();
-    for (slot, rest) in place.read("log").lines().filter_map(|line| line.split_once(' ')) {
+    for (slot, rest) in dir.read("log").lines().filter_map(|line| line.split_once(' ')) {
         slots.entry(slot.parse::<jiff::Timestamp>().unwrap().as_second()).or_default().push(rest.to_owned());
     }
     slots
@@ -27,18 +27,18 @@ fn by_slot(place: &Place) -> BTreeMap<i64, Vec<String>> {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn replicas_go_on_after_a_failure_and_end_with_term() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let script = "mkdir failed 2> /dev/null && exit 3
         [ -e hang ] && touch hangs && exec sleep 600
         echo $POLYLOCK_SLOT $0 >> log";
     let mut replicas =
-        ["a", "b"].map(|label| replica(&redis.url(), &place, label, &["--schedule", "* * * * * *"], script));
-    until("three times have passed", || by_slot(&place).len() >= 3);
+        ["a", "b"].map(|label| replica(&redis.url(), &dir, label, &["--schedule", "* * * * * *"], script));
+    until("three times have passed", || by_slot(&dir).len() >= 3);
     until("the failure is told", || {
         replicas.iter().any(|replica| replica.errors().contains("exited with 3"))
     });
-    std::fs::write(place.path("hang"), "").unwrap();
-    until("COMMAND runs", || place.path("hangs").exists());
+    std::fs::write(dir.path("hang"), "").unwrap();
+    until("COMMAND runs", || dir.path("hangs").exists());
     // Wait for the second replica too, so that both have installed their signal handlers before TERM is sent.
     until("the other replica waits", || {
         let status = crate::support::polylock().args(["status", "report", "--url", &redis.url()]).output();
@@ -46,7 +46,7 @@ fn replicas_go_on_after_a_failure_and_end_with_term() {
     });
     replicas.iter().for_each(|replica| replica.signal(Signal::TERM));
     assert_eq!(replicas.each_mut().map(Process::code), [Some(0); 2]);
-    assert!(by_slot(&place).values().all(|by| by.len() == 1), "{}", place.read("log"));
+    assert!(by_slot(&dir).values().all(|by| by.len() == 1), "{}", dir.read("log"));
     assert!(runs(&redis.url(), "report").iter().any(|run| run["result"] == "interrupted"));
 }
 
@@ -90,14 +90,14 @@ mod full {
 
     /// Kills one replica in each slot, usually the replica that is running the job.
     fn kill_replicas(url: &str) {
-        let place = Place::new();
+        let dir = TestDir::new();
         let script = "echo $POLYLOCK_SLOT began $0 >> log; sleep 0.1; echo $POLYLOCK_SLOT worked $0 >> log";
         let schedule = format!("*/{SECONDS} * * * * *");
         let mut number = 0;
         let mut start = || {
             number += 1;
             let label = format!("r{number}");
-            (replica(url, &place, &label, &["--schedule", &schedule, "--ttl=1s"], script), label)
+            (replica(url, &dir, &label, &["--schedule", &schedule, "--ttl=1s"], script), label)
         };
         let mut replicas = [start(), start(), start()];
         // All runs that `polylock jobs` has shown, by slot and attempt.
@@ -110,8 +110,8 @@ mod full {
         };
         let (mut killed, mut last, began) = (Vec::new(), 0, Instant::now());
         for _ in 0..SLOTS {
-            until("the next slot begins", || by_slot(&place).keys().last().is_some_and(|slot| *slot > last));
-            let (slot, lines) = by_slot(&place).pop_last().unwrap();
+            until("the next slot begins", || by_slot(&dir).keys().last().is_some_and(|slot| *slot > last));
+            let (slot, lines) = by_slot(&dir).pop_last().unwrap();
             thread::sleep(Duration::from_millis(random(150)));
             let working = replicas.iter().position(|(_, label)| lines[0] == format!("began {label}"));
             let victim = working.filter(|_| random(3) > 0).unwrap_or_else(|| random(3) as usize);
@@ -125,7 +125,7 @@ mod full {
         }
         drop(replicas);
 
-        let (log, mut taken_over, mut twice) = (by_slot(&place), 0, 0);
+        let (log, mut taken_over, mut twice) = (by_slot(&dir), 0, 0);
         for slot in (*log.keys().next().unwrap()..=last).step_by(SECONDS as usize) {
             let lines = log.get(&slot).unwrap_or_else(|| panic!("{slot} was missed: {log:?}\n{shown:?}"));
             let runs: Vec<_> = shown.range((slot, 0)..(slot + 1, 0)).map(|(_, run)| run).collect();

@@ -8,7 +8,7 @@ use std::{
 
 use lock_conformance::servers::Redis;
 
-use crate::support::{Place, Process, TIMEOUT, eventually, run_at, until};
+use crate::support::{Process, TIMEOUT, TestDir, eventually, run_at, until};
 
 /// The commands of each round trip.
 type RoundTrips<'a> = [&'a [&'a str]; 3];
@@ -26,13 +26,13 @@ fn command_starts_after_three_round_trips() {
     for (protocol, round_trips) in [("resp3", with_resp3), ("resp2", with_resp2)] {
         // Start a new server for each protocol, so that its script cache is empty.
         let server = Redis::start(&["--requirepass", "s3cr3t"]).unwrap();
-        let (place, listener) = (Place::new(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let (dir, listener) = (TestDir::new(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
         let address = listener.local_addr().unwrap();
         let url = format!("redis://:s3cr3t@{address}/3?protocol={protocol}&connect_timeout=10m&ttl=1h");
         let arguments = ["n", "--", "sh", "-c", "touch started; exec sleep 300"];
-        let _run = Process::start(&mut run_at(&url, &place.path(""), &arguments));
+        let _run = Process::start(&mut run_at(&url, &dir.path(""), &arguments));
         pass_on(&listener, server.address(), round_trips);
-        until("COMMAND has started", || place.path("started").exists());
+        until("COMMAND has started", || dir.path("started").exists());
     }
 }
 

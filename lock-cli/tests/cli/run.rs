@@ -6,31 +6,31 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{Place, Process, code, free_port, hold, polylock, run_at, shown, text};
+use crate::support::{Process, TestDir, code, free_port, hold, polylock, run_at, shown, text};
 
 #[test]
-fn command_gets_its_arguments_byte_by_byte_and_stdout_is_its_alone() {
-    let place = Place::new();
+fn the_command_gets_its_arguments_unchanged_and_owns_stdout() {
+    let dir = TestDir::new();
     let command = ["printf", "%s|", "-v", "--help", "a b", "", "--", "\n"];
-    let output = place.run(&[&["n", "-vvv", "--"], &command[..]].concat()).output().unwrap();
+    let output = dir.run(&[&["n", "-vvv", "--"], &command[..]].concat()).output().unwrap();
     assert_eq!(text(&output.stdout), "-v|--help|a b||--|\n|");
     assert_eq!(code(&output), 0);
     assert!(text(&output.stderr).contains("acquired"));
 }
 
 #[test]
-fn nothing_is_said_without_being_asked() {
-    let output = Place::new().run(&["n", "--", "true"]).output().unwrap();
+fn a_successful_run_prints_nothing() {
+    let output = TestDir::new().run(&["n", "--", "true"]).output().unwrap();
     assert_eq!((text(&output.stdout), text(&output.stderr)), ("", ""));
 }
 
 #[test]
 fn command_finds_the_name_and_a_growing_token_in_its_environment() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let mut last = 0;
     for _ in 0..3 {
         let script = "echo $POLYLOCK_NAME $POLYLOCK_FENCING_TOKEN";
-        let output = place.run(&["orders/42", "--", "sh", "-c", script]).output().unwrap();
+        let output = dir.run(&["orders/42", "--", "sh", "-c", script]).output().unwrap();
         let (name, token) = text(&output.stdout).trim().split_once(' ').unwrap();
         assert_eq!(name, "orders/42");
         let token = token.parse::<u64>().unwrap();
@@ -41,20 +41,20 @@ fn command_finds_the_name_and_a_growing_token_in_its_environment() {
 
 #[test]
 fn the_exit_code_of_command_is_kept() {
-    let place = Place::new();
+    let dir = TestDir::new();
     for (script, expected) in [("exit 0", 0), ("exit 1", 1), ("exit 42", 42), ("kill -9 $$", 137)] {
-        let status = place.run(&["n", "--", "sh", "-c", script]).status().unwrap();
+        let status = dir.run(&["n", "--", "sh", "-c", script]).status().unwrap();
         assert_eq!(shown(status), expected, "{script}");
     }
 }
 
 #[test]
 fn a_command_that_cannot_be_run_has_the_codes_that_shells_give() {
-    let place = Place::new();
-    fs::write(place.path("plain"), "").unwrap();
-    fs::set_permissions(place.path("plain"), fs::Permissions::from_mode(0o644)).unwrap();
+    let dir = TestDir::new();
+    fs::write(dir.path("plain"), "").unwrap();
+    fs::set_permissions(dir.path("plain"), fs::Permissions::from_mode(0o644)).unwrap();
     for (command, expected) in [("./absent", 127), ("absent-from-the-path", 127), ("./plain", 126)] {
-        let output = place.run(&["n", "--", command]).output().unwrap();
+        let output = dir.run(&["n", "--", command]).output().unwrap();
         assert_eq!(code(&output), expected, "{command}");
         assert!(text(&output.stderr).starts_with(&format!("polylock: {command}: ")), "{output:?}");
     }
@@ -62,8 +62,8 @@ fn a_command_that_cannot_be_run_has_the_codes_that_shells_give() {
 
 #[test]
 fn a_busy_lock_is_reported_only_by_the_exit_code() {
-    let place = Place::new();
-    let _holder = hold(&place);
+    let dir = TestDir::new();
+    let _holder = hold(&dir);
     let start = Instant::now();
     for (arguments, expected) in [
         (&["n", "--no-wait"][..], 75),
@@ -72,29 +72,29 @@ fn a_busy_lock_is_reported_only_by_the_exit_code() {
         // This wait is long enough for the spinner, which must not appear without a terminal.
         (&["n", "--wait=0.8", "-E", "0"], 0),
     ] {
-        let output = place.run(&[arguments, &["--", "touch", "ran"]].concat()).output().unwrap();
+        let output = dir.run(&[arguments, &["--", "touch", "ran"]].concat()).output().unwrap();
         assert_eq!(code(&output), expected, "{arguments:?}");
         assert_eq!((text(&output.stdout), text(&output.stderr)), ("", ""));
     }
     assert!(start.elapsed() >= Duration::from_secs(1));
-    assert!(!place.path("ran").exists());
+    assert!(!dir.path("ran").exists());
 }
 
 #[test]
 fn a_waiting_run_follows_when_the_holder_ends() {
-    let place = Place::new();
-    let mut holder = hold(&place);
-    let mut next = Process::start(&mut place.run(&["n", "-v", "--", "touch", "second"]));
+    let dir = TestDir::new();
+    let mut holder = hold(&dir);
+    let mut next = Process::start(&mut dir.run(&["n", "-v", "--", "touch", "second"]));
     next.says("waiting");
-    assert!(next.is_running() && !place.path("second").exists());
-    fs::write(place.path("enough"), "").unwrap();
+    assert!(next.is_running() && !dir.path("second").exists());
+    fs::write(dir.path("enough"), "").unwrap();
     assert_eq!((holder.code(), next.code()), (Some(0), Some(0)));
-    assert!(place.path("second").exists());
+    assert!(dir.path("second").exists());
 }
 
 #[test]
-fn what_cannot_be_used_is_a_usage_error_that_says_why() {
-    let place = Place::new();
+fn invalid_arguments_are_usage_errors_that_name_the_cause() {
+    let dir = TestDir::new();
     let long = "x".repeat(256);
     for (arguments, why) in [
         (&["n"][..], "COMMAND"),
@@ -112,7 +112,7 @@ fn what_cannot_be_used_is_a_usage_error_that_says_why() {
         (&["n", "--url", "memory:", "--", "true"], "excludes no other process"),
         (&["n", "--url-file", "absent", "--", "true"], "absent"),
     ] {
-        let output = place.run(arguments).output().unwrap();
+        let output = dir.run(arguments).output().unwrap();
         assert_eq!(code(&output), 64, "{output:?}");
         assert_eq!(text(&output.stdout), "");
         assert!(text(&output.stderr).contains(why), "{output:?}");
@@ -122,11 +122,11 @@ fn what_cannot_be_used_is_a_usage_error_that_says_why() {
 /// With flock(1), root's cron and a user's shell would exclude each other.
 #[test]
 fn a_path_as_the_name_of_a_private_lock_is_warned_of() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let errors = |flags: &[&str]| {
         let mut command = crate::support::polylock();
         command.arg("run").args(flags).args(["-xw", "60", "/run/job.lock", "true"]);
-        let output = command.env("HOME", place.path("")).output().unwrap();
+        let output = command.env("HOME", dir.path("")).output().unwrap();
         assert_eq!(code(&output), 0, "{output:?}");
         text(&output.stderr).to_owned()
     };
@@ -137,18 +137,18 @@ fn a_path_as_the_name_of_a_private_lock_is_warned_of() {
 /// If a script passes an unset variable as the URL, polylock must not fall back to local locks.
 #[test]
 fn an_empty_url_is_no_local_lock() {
-    let output = Place::new().run(&["n", "--", "true"]).env("POLYLOCK_URL", "").output().unwrap();
+    let output = TestDir::new().run(&["n", "--", "true"]).env("POLYLOCK_URL", "").output().unwrap();
     assert_eq!(code(&output), 64, "{output:?}");
     assert!(text(&output.stderr).contains("POLYLOCK_URL is empty"), "{output:?}");
 }
 
 #[test]
-fn a_backend_that_is_down_is_told_apart_and_the_text_says_where_and_what_to_do() {
-    let place = Place::new();
+fn an_unreachable_server_has_its_own_exit_code_and_advice() {
+    let dir = TestDir::new();
     let port = free_port();
     let url = format!("redis://me:s3cr3t@127.0.0.1:{port}");
     for waiting in ["--wait", "--no-wait", "--wait=1s"] {
-        let mut run = run_at(&url, &place.path(""), &["n", waiting, "--", "touch", "ran"]);
+        let mut run = run_at(&url, &dir.path(""), &["n", waiting, "--", "touch", "ran"]);
         let output = run.output().unwrap();
         assert_eq!(code(&output), 69, "{output:?}");
         assert_eq!(text(&output.stdout), "");
@@ -156,46 +156,46 @@ fn a_backend_that_is_down_is_told_apart_and_the_text_says_where_and_what_to_do()
         assert!(errors.contains(&format!("127.0.0.1:{port}")) && errors.contains("--url"), "{errors}");
         assert!(!errors.contains("s3cr3t"), "{errors}");
     }
-    assert!(!place.path("ran").exists());
+    assert!(!dir.path("ran").exists());
 }
 
 #[test]
 fn the_default_directory_is_the_users_state() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let run = |variable: &str, folder: &str| {
         let mut command = polylock();
-        command.env("HOME", place.path("home")).env(variable, place.path(folder));
+        command.env("HOME", dir.path("home")).env(variable, dir.path(folder));
         assert!(command.args(["run", "n", "--", "true"]).status().unwrap().success());
     };
-    fs::create_dir(place.path("home")).unwrap();
+    fs::create_dir(dir.path("home")).unwrap();
     run("XDG_STATE_HOME", "state");
-    assert!(place.path("state/polylock").is_dir());
+    assert!(dir.path("state/polylock").is_dir());
     run("HOME", "home");
-    let kept = place.path("home/.local/state/polylock");
+    let kept = dir.path("home/.local/state/polylock");
     assert_eq!(fs::metadata(kept).unwrap().permissions().mode() & 0o777, 0o700);
 }
 
 #[test]
 fn a_url_file_names_the_server_and_options_of_the_url_hold() {
-    let place = Place::new();
-    fs::write(place.path("url"), format!("{}?max_hold=200ms&grace=1s\n", place.url())).unwrap();
+    let dir = TestDir::new();
+    fs::write(dir.path("url"), format!("{}?max_hold=200ms&grace=1s\n", dir.url())).unwrap();
     let mut by_flag = polylock();
-    by_flag.args(["run", "n", "--url-file"]).arg(place.path("url")).args(["--", "sleep", "30"]);
+    by_flag.args(["run", "n", "--url-file"]).arg(dir.path("url")).args(["--", "sleep", "30"]);
     assert_eq!(by_flag.status().unwrap().code(), Some(79));
     let mut by_variable = polylock();
-    by_variable.args(["run", "n", "--", "sleep", "30"]).env("POLYLOCK_URL_FILE", place.path("url"));
+    by_variable.args(["run", "n", "--", "sleep", "30"]).env("POLYLOCK_URL_FILE", dir.path("url"));
     assert_eq!(by_variable.status().unwrap().code(), Some(79));
 }
 
 #[test]
 fn a_capital_m_that_means_months_causes_one_warning() {
-    let place = Place::new();
+    let dir = TestDir::new();
     for (duration, warnings) in [("30M", 1), ("1h30M", 1), ("1H30M", 0), ("30m", 0), ("2Months", 0)] {
-        fs::write(place.path("tab"), format!("# polylock: --timeout {duration}\n@daily true\n")).unwrap();
+        fs::write(dir.path("tab"), format!("# polylock: --timeout {duration}\n@daily true\n")).unwrap();
         for output in [
-            place.run(&["n", "--wait", duration, "true"]).output(),
-            place.run(&["n", &format!("--url={}?max_hold={duration}", place.url()), "true"]).output(),
-            polylock().args(["cron", "--check"]).arg(place.path("tab")).output(),
+            dir.run(&["n", "--wait", duration, "true"]).output(),
+            dir.run(&["n", &format!("--url={}?max_hold={duration}", dir.url()), "true"]).output(),
+            polylock().args(["cron", "--check"]).arg(dir.path("tab")).output(),
         ] {
             let output = output.unwrap();
             assert!(output.status.success(), "{output:?}");

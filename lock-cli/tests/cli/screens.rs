@@ -8,7 +8,7 @@ use rustix::{
     termios::{Winsize, tcsetwinsize},
 };
 
-use crate::support::{Place, Process, Redis, polylock, run_at, text, until};
+use crate::support::{Process, Redis, TestDir, polylock, run_at, text, until};
 
 const JOB: &str = "nightly-database-backup";
 const POD: &str = "backup-7d9f8c6b5d-x2k9p:1";
@@ -43,7 +43,7 @@ fn fitting(shown: String) -> String {
 }
 
 #[test]
-fn every_help_fits() {
+fn every_help_page_fits_the_screen() {
     let overview = fitting(in_pipe("", &["--help"]));
     let listed = overview.lines().skip_while(|line| *line != "Commands:").take_while(|line| !line.is_empty());
     let commands: Vec<_> = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
@@ -77,7 +77,7 @@ fn the_help_of_run_groups_its_options_and_indents_the_exit_codes() {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn guarantees_and_check_fit() {
+fn guarantees_and_check_fit_the_screen() {
     let redis = Redis::start();
     fitting(in_pipe("", &["guarantees"]));
     let words = |shown: String| shown.split_whitespace().map(String::from).collect::<Vec<_>>();
@@ -89,11 +89,11 @@ fn guarantees_and_check_fit() {
 
 #[test]
 fn jobs_and_status_fit_a_terminal_and_keep_their_lines_in_a_pipe() {
-    let place = Place::new();
-    let url = place.url();
+    let dir = TestDir::new();
+    let url = dir.url();
     let job = |script| {
         let words = [JOB, "--once=2026-12-17T14:00:00Z", "--attempts=3", "--label", POD, "sh", "-c", script];
-        Process::start(&mut run_at(&url, &place.path(""), &words))
+        Process::start(&mut run_at(&url, &dir.path(""), &words))
     };
     assert_eq!(job("exit 1").code(), Some(1));
     let fits = |arguments: &[&str], first: &str| {
@@ -104,7 +104,7 @@ fn jobs_and_status_fit_a_terminal_and_keep_their_lines_in_a_pipe() {
     fits(&["jobs"], JOB);
     fits(&["jobs", JOB], "2026-12-17T14:00:00Z");
     let _running = job("touch started; exec sleep 600");
-    until("the job runs", || place.path("started").exists());
+    until("the job runs", || dir.path("started").exists());
     fits(&["status"], JOB);
 }
 

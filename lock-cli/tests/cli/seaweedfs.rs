@@ -4,12 +4,12 @@ use std::{env, fs, process::Command, thread, time::Duration};
 
 use serde_json::json;
 
-use crate::support::{Place, Process, free_port, until};
+use crate::support::{Process, TestDir, free_port, until};
 
 pub(crate) struct SeaweedFs {
     pub(crate) url: String,
     _process: Process,
-    _place: Place,
+    _place: TestDir,
 }
 
 impl SeaweedFs {
@@ -17,16 +17,16 @@ impl SeaweedFs {
         let program = env::var_os("POLYLOCK_SEAWEEDFS").expect(
             "set POLYLOCK_SEAWEEDFS to `weed` of SeaweedFS 4.09, or run `cargo xtask test --full=servers s3`",
         );
-        let (place, port) = (Place::new(), free_port());
+        let (dir, port) = (TestDir::new(), free_port());
         let user = json!({
             "name": "app",
             "credentials": [{ "accessKey": "dummy", "secretKey": "dummy" }],
             "actions": ["Admin", "Read", "Write", "List"],
         });
-        fs::write(place.path("s3.json"), json!({ "identities": [user] }).to_string()).unwrap();
+        fs::write(dir.path("s3.json"), json!({ "identities": [user] }).to_string()).unwrap();
 
         let mut weed = Command::new(program);
-        weed.current_dir(place.path("")).env("TMPDIR", place.path(""));
+        weed.current_dir(dir.path("")).env("TMPDIR", dir.path(""));
         weed.args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"]);
         weed.args(["-master.volumeSizeLimitMB=16", "-volume.max=30", "-filer.localSocket=filer.socket"]);
         weed.args(["-s3", "-s3.config=s3.json", "-s3.localSocket=s3.socket", "-s3.port.iceberg=0"]);
@@ -47,7 +47,7 @@ impl SeaweedFs {
         Self {
             url: format!("s3://dummy:dummy@locks/suite?endpoint={endpoint}"),
             _process: process,
-            _place: place,
+            _place: dir,
         }
     }
 }

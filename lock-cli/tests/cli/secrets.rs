@@ -6,7 +6,7 @@ use lock_conformance::support::free_port;
 use polylock::{ErrorKind, backend::driver_for};
 use rustix::process::Pid;
 
-use crate::support::{Place, Process, Redis, pid_in, polylock, run_at, supervisor_of, text, until};
+use crate::support::{Process, Redis, TestDir, pid_in, polylock, run_at, supervisor_of, text, until};
 
 const SECRET: &str = "s3cr3t";
 
@@ -14,12 +14,11 @@ const SECRET: &str = "s3cr3t";
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 #[cfg_attr(target_os = "linux", ignore = "needs a server: run `cargo xtask test`")]
 fn no_argument_and_no_environment_of_commands_holds_the_password() {
-    let (place, redis) = (Place::new(), Redis::start_with(Some(SECRET)));
+    let (dir, redis) = (TestDir::new(), Redis::start_with(Some(SECRET)));
     let url = redis.url().replace("//", &format!("//:{SECRET}@"));
     let script = "env > environment; echo $$ > pid; while ! [ -e enough ]; do sleep 0.01; done";
-    let mut run =
-        Process::start(&mut run_at(&url, &place.path(""), &["n", "-vvv", "--", "sh", "-c", script]));
-    let command = pid_in(&place.path("pid"));
+    let mut run = Process::start(&mut run_at(&url, &dir.path(""), &["n", "-vvv", "--", "sh", "-c", script]));
+    let command = pid_in(&dir.path("pid"));
     let supervisor = supervisor_of(run.pid());
     for pid in [run.pid(), command, supervisor] {
         assert!(!of(pid, "cmdline").contains(SECRET));
@@ -27,8 +26,8 @@ fn no_argument_and_no_environment_of_commands_holds_the_password() {
     for pid in [command, supervisor] {
         assert!(!of(pid, "environ").contains(SECRET));
     }
-    assert!(place.read("environment").contains("POLYLOCK_URL=withheld:\n"));
-    fs::write(place.path("enough"), "").unwrap();
+    assert!(dir.read("environment").contains("POLYLOCK_URL=withheld:\n"));
+    fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(0));
     // This is the run's last message.
     run.says("released");
@@ -38,42 +37,41 @@ fn no_argument_and_no_environment_of_commands_holds_the_password() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_polylock_inside_command_stops_at_a_withheld_url_and_goes_on_with_a_url_file() {
-    let (place, redis) = (Place::new(), Redis::start_with(Some(SECRET)));
+    let (dir, redis) = (TestDir::new(), Redis::start_with(Some(SECRET)));
     let url = redis.url().replace("//", &format!("//:{SECRET}@"));
-    fs::write(place.path("url"), &url).unwrap();
+    fs::write(dir.path("url"), &url).unwrap();
     let inner = format!("{:?} run inner -- echo whole", env!("CARGO_BIN_EXE_polylock"));
 
-    let output = run_at(&url, &place.path(""), &["outer", "--", "sh", "-c", &inner]).output().unwrap();
+    let output = run_at(&url, &dir.path(""), &["outer", "--", "sh", "-c", &inner]).output().unwrap();
     assert_eq!(output.status.code(), Some(64));
     assert!(text(&output.stderr).contains("POLYLOCK_URL_FILE"), "{output:?}");
 
     let mut outer = polylock();
-    outer.args(["run", "outer", "--", "sh", "-c", &inner]).env("POLYLOCK_URL_FILE", place.path("url"));
+    outer.args(["run", "outer", "--", "sh", "-c", &inner]).env("POLYLOCK_URL_FILE", dir.path("url"));
     assert_eq!(text(&outer.output().unwrap().stdout), "whole\n");
 }
 
 #[test]
 fn a_url_without_a_secret_is_passed_on_with_its_options() {
-    let place = Place::new();
-    for url in [place.url(), format!("{}?ttl=10s", place.url())] {
-        let mut run = run_at(&url, &place.path(""), &["n", "--", "sh", "-c", "echo $POLYLOCK_URL"]);
+    let dir = TestDir::new();
+    for url in [dir.url(), format!("{}?ttl=10s", dir.url())] {
+        let mut run = run_at(&url, &dir.path(""), &["n", "--", "sh", "-c", "echo $POLYLOCK_URL"]);
         assert_eq!(text(&run.output().unwrap().stdout).trim(), url);
     }
 }
 
 #[test]
 fn a_password_in_an_option_is_withheld() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let url = format!("postgres://db/app?password={SECRET}");
-    let mut run =
-        run_at(&url, &place.path(""), &["n", "--url", &place.url(), "--", "printenv", "POLYLOCK_URL"]);
+    let mut run = run_at(&url, &dir.path(""), &["n", "--url", &dir.url(), "--", "printenv", "POLYLOCK_URL"]);
     assert_eq!(text(&run.output().unwrap().stdout), "withheld:\n");
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn no_error_repeats_the_password() {
-    let (place, redis) = (Place::new(), Redis::start_with(Some("another")));
+    let (dir, redis) = (TestDir::new(), Redis::start_with(Some("another")));
     let refused = redis.url().replace("//", &format!("//:{SECRET}@"));
     for (url, expected) in [
         (refused, 69),
@@ -85,7 +83,7 @@ fn no_error_repeats_the_password() {
         (format!(":{SECRET}"), 64),
     ] {
         for verbose in ["-n", "-nvvv"] {
-            let output = run_at(&url, &place.path(""), &["n", verbose, "--", "true"]).output().unwrap();
+            let output = run_at(&url, &dir.path(""), &["n", verbose, "--", "true"]).output().unwrap();
             let errors = text(&output.stderr);
             assert_eq!(output.status.code(), Some(expected), "{errors}");
             assert!(!errors.is_empty() && !errors.contains(SECRET), "{errors}");
@@ -125,7 +123,7 @@ fn a_pasted_connection_string_is_never_repeated_with_its_password() {
 
 #[test]
 fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
-    let (place, port) = (Place::new(), free_port());
+    let (dir, port) = (TestDir::new(), free_port());
     let (server, stray) = (format!("127.0.0.1:{port}"), format!(";password={SECRET}"));
     // In these URLs, the server could be the end of the password.
     let with_login = [
@@ -143,7 +141,7 @@ fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
         format!("etcd://{server}/app{stray}/"),
         format!("memcached://{server}?tls=verify&ca=/missing{stray}"),
         format!("s3://dummy:dummy@bucket/locks{stray}?endpoint=http://{server}"),
-        format!("kubernetes:?kubeconfig={}{stray}", place.path("config").display()),
+        format!("kubernetes:?kubeconfig={}{stray}", dir.path("config").display()),
         format!("file:///dev/null/locks{stray}"),
     ];
     let is_built =

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     jobs,
-    support::{Place, Process, blocks, is_stopped, pid_in, polylock, runs, supervisor_of, until},
+    support::{Process, TestDir, blocks, is_stopped, pid_in, polylock, runs, supervisor_of, until},
 };
 
 const WORK: &str = "echo $$ > pid; until [ -e enough ]; do sleep 0.01; done";
@@ -20,14 +20,14 @@ struct Service {
 
 impl Service {
     /// Runs [`WORK`] with this handler for TERM and INT.
-    fn run(place: &Place, flags: &[&str], handler: &str) -> Self {
+    fn run(dir: &TestDir, flags: &[&str], handler: &str) -> Self {
         let script = format!("trap '{handler}' TERM INT; {WORK}");
-        Self::start(place, place.run(&["n"]).args(flags).args(["--", "sh", "-c", &script]))
+        Self::start(dir, dir.run(&["n"]).args(flags).args(["--", "sh", "-c", &script]))
     }
 
-    fn start(place: &Place, command: &mut Command) -> Self {
+    fn start(dir: &TestDir, command: &mut Command) -> Self {
         let run = Process::start(command);
-        let command = pid_in(&place.path("pid"));
+        let command = pid_in(&dir.path("pid"));
         let supervisor = supervisor_of(run.pid());
         until("the supervisor has set up its signals", || {
             blocks(supervisor, Signal::USR1) && !blocks(supervisor, Signal::CHILD)
@@ -52,8 +52,8 @@ impl Service {
     }
 }
 
-fn result(place: &Place) -> serde_json::Value {
-    jobs::runs(&place.url(), "n")[0]["result"].take()
+fn result(dir: &TestDir) -> serde_json::Value {
+    jobs::runs(&dir.url(), "n")[0]["result"].take()
 }
 
 #[test]
@@ -64,41 +64,41 @@ fn a_job_is_interrupted_although_polylock_is_late() {
         (&["--once=v1", "--drain=5m"], Signal::TERM, 143),
         (&["--once-per=1s", "--repeat"], Signal::TERM, 0),
     ] {
-        let place = Place::new();
-        let mut service = Service::run(&place, flags, "exit 0");
+        let dir = TestDir::new();
+        let mut service = Service::run(&dir, flags, "exit 0");
         let exit = service.stop_with_late(service.run.pid(), signal);
-        assert_eq!((result(&place), exit), ("interrupted".into(), Some(code)), "{flags:?}");
+        assert_eq!((result(&dir), exit), ("interrupted".into(), Some(code)), "{flags:?}");
     }
 }
 
 #[test]
 fn a_job_of_a_crontab_is_interrupted_although_its_supervisor_is_late() {
-    let place = Place::new();
-    fs::write(place.path("crontab"), format!("# name: n\n* * * * * * trap 'exit 0' TERM; {WORK}")).unwrap();
+    let dir = TestDir::new();
+    fs::write(dir.path("crontab"), format!("# name: n\n* * * * * * trap 'exit 0' TERM; {WORK}")).unwrap();
     let mut cron = polylock();
-    cron.args(["cron", "crontab", "--url", &place.url()]).current_dir(place.path(""));
-    let mut service = Service::start(&place, &mut cron);
+    cron.args(["cron", "crontab", "--url", &dir.url()]).current_dir(dir.path(""));
+    let mut service = Service::start(&dir, &mut cron);
     assert_eq!(service.stop_with_late(service.supervisor, Signal::TERM), Some(0));
-    assert_eq!(result(&place), "interrupted");
+    assert_eq!(result(&dir), "interrupted");
 }
 
 #[test]
 fn a_plain_lock_keeps_the_exit_code_of_its_command() {
-    let place = Place::new();
-    let mut service = Service::run(&place, &[], "exit 0");
+    let dir = TestDir::new();
+    let mut service = Service::run(&dir, &[], "exit 0");
     assert_eq!(service.stop_with_late(service.run.pid(), Signal::TERM), Some(0));
 }
 
 #[test]
 fn a_signal_that_polylock_was_told_to_ignore_interrupts_nothing() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let mut shell = Command::new("sh");
     shell.args(["-c", "trap '' TERM; exec \"$@\"", "sh"]).arg(polylock().get_program());
-    shell.args(["run", "n", "--once=v1", "--url", &place.url(), "--", "sh", "-c", WORK]);
-    let mut service = Service::start(&place, shell.current_dir(place.path("")));
+    shell.args(["run", "n", "--once=v1", "--url", &dir.url(), "--", "sh", "-c", WORK]);
+    let mut service = Service::start(&dir, shell.current_dir(dir.path("")));
     service.signal_all(Signal::TERM);
-    fs::write(place.path("enough"), "").unwrap();
-    assert_eq!((service.run.code(), result(&place)), (Some(0), "done".into()));
+    fs::write(dir.path("enough"), "").unwrap();
+    assert_eq!((service.run.code(), result(&dir)), (Some(0), "done".into()));
 }
 
 mod full {
@@ -108,16 +108,16 @@ mod full {
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn a_job_that_survives_the_signal_for_ten_seconds_is_done() {
         let services = [&["--once=v1"][..], &["--once=v1", "--drain=5m"]].map(|flags| {
-            let place = Place::new();
-            let service = Service::run(&place, flags, "");
+            let dir = TestDir::new();
+            let service = Service::run(&dir, flags, "");
             service.signal_all(Signal::TERM);
-            (place, service)
+            (dir, service)
         });
         // The extra time allows for processes that handle the signal late.
         thread::sleep(Duration::from_secs(15));
-        for (place, mut service) in services {
-            fs::write(place.path("enough"), "").unwrap();
-            assert_eq!((service.run.code(), result(&place)), (Some(0), "done".into()));
+        for (dir, mut service) in services {
+            fs::write(dir.path("enough"), "").unwrap();
+            assert_eq!((service.run.code(), result(&dir)), (Some(0), "done".into()));
         }
     }
 }

@@ -4,30 +4,30 @@ use std::fs;
 
 use rustix::process::Signal;
 
-use crate::support::{Place, Process, Redis, code, polylock, run_at, text, until};
+use crate::support::{Process, Redis, TestDir, code, polylock, run_at, text, until};
 
 /// Runs a command that ends at once, and returns its exit code.
-fn try_run(redis: &Redis, place: &Place, arguments: &[&str]) -> i32 {
+fn try_run(redis: &Redis, dir: &TestDir, arguments: &[&str]) -> i32 {
     let arguments = [arguments, &["--no-wait", "--", "true"]].concat();
-    code(&run_at(&redis.url(), &place.path(""), &arguments).output().unwrap())
+    code(&run_at(&redis.url(), &dir.path(""), &arguments).output().unwrap())
 }
 
 /// Starts a command that runs until it is killed.
-fn hold(redis: &Redis, place: &Place, arguments: &[&str], file: &str) -> Process {
+fn hold(redis: &Redis, dir: &TestDir, arguments: &[&str], file: &str) -> Process {
     let script = format!("touch {file}; exec sleep 300");
     let arguments = [arguments, &["--", "sh", "-c", &script]].concat();
-    let holder = Process::start(&mut run_at(&redis.url(), &place.path(""), &arguments));
-    until("the lock is held", || place.path(file).exists());
+    let holder = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
+    until("the lock is held", || dir.path(file).exists());
     holder
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn readers_run_together_and_a_writer_alone() {
-    let (redis, place) = (Redis::start(), Place::new());
-    let readers = ["a", "b"].map(|file| hold(&redis, &place, &["n", "--shared"], file));
-    assert_eq!(try_run(&redis, &place, &["n", "--shared"]), 0);
-    assert_eq!(try_run(&redis, &place, &["n"]), 75);
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    let readers = ["a", "b"].map(|file| hold(&redis, &dir, &["n", "--shared"], file));
+    assert_eq!(try_run(&redis, &dir, &["n", "--shared"]), 0);
+    assert_eq!(try_run(&redis, &dir, &["n"]), 75);
 
     let status = polylock().args(["status", "n", "--url", &redis.url()]).output().unwrap();
     let status = text(&status.stdout);
@@ -37,41 +37,41 @@ fn readers_run_together_and_a_writer_alone() {
         reader.signal(Signal::TERM);
         reader.code();
     }
-    let _writer = hold(&redis, &place, &["n", "--wait=60s"], "c");
-    assert_eq!(try_run(&redis, &place, &["n", "--shared"]), 75);
+    let _writer = hold(&redis, &dir, &["n", "--wait=60s"], "c");
+    assert_eq!(try_run(&redis, &dir, &["n", "--shared"]), 75);
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn at_most_so_many_commands_run_at_once() {
-    let (redis, place) = (Redis::start(), Place::new());
-    let _first = hold(&redis, &place, &["n", "--at-most", "2"], "a");
-    assert_eq!(try_run(&redis, &place, &["n", "--at-most", "2"]), 0);
-    let _second = hold(&redis, &place, &["n", "--at-most", "2"], "b");
-    assert_eq!(try_run(&redis, &place, &["n", "--at-most", "2"]), 75);
-    assert_eq!(try_run(&redis, &place, &["n"]), 75);
+fn the_number_of_permits_limits_concurrent_commands() {
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    let _first = hold(&redis, &dir, &["n", "--at-most", "2"], "a");
+    assert_eq!(try_run(&redis, &dir, &["n", "--at-most", "2"]), 0);
+    let _second = hold(&redis, &dir, &["n", "--at-most", "2"], "b");
+    assert_eq!(try_run(&redis, &dir, &["n", "--at-most", "2"]), 75);
+    assert_eq!(try_run(&redis, &dir, &["n"]), 75);
 }
 
 #[test]
 fn three_of_ten_commands_run_at_once_without_a_url() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let job = "echo begin >> log; while ! [ -e enough ]; do sleep 0.05; done; echo end >> log";
     let without_url = || {
         let mut command = polylock();
-        command.env("XDG_STATE_HOME", place.path("state")).current_dir(place.path(""));
+        command.env("XDG_STATE_HOME", dir.path("state")).current_dir(dir.path(""));
         command
     };
     let arguments = ["run", "x", "--at-most", "3", "--", "sh", "-c", job];
     let runs = [(); 10].map(|()| Process::start(without_url().args(arguments)));
     until("three work and seven wait", || {
         let status = without_url().args(["status", "x"]).output().unwrap();
-        text(&status.stdout).matches(" (1/3)").count() == 10 && place.read("log").lines().count() >= 3
+        text(&status.stdout).matches(" (1/3)").count() == 10 && dir.read("log").lines().count() >= 3
     });
-    fs::write(place.path("enough"), "").unwrap();
+    fs::write(dir.path("enough"), "").unwrap();
     for mut run in runs {
         assert_eq!(run.code(), Some(0), "{}", run.errors());
     }
-    let log = place.read("log");
+    let log = dir.read("log");
     let working = log.lines().scan(0, |working, line| {
         *working += if line == "begin" { 1 } else { -1 };
         Some(*working)
@@ -88,9 +88,9 @@ mod memcached {
     #[test]
     #[ignore = "needs a server: run `cargo xtask test`"]
     fn a_server_without_shared_locks_is_refused() {
-        let (server, place) = (Memcached::start().unwrap(), Place::new());
+        let (server, dir) = (Memcached::start().unwrap(), TestDir::new());
         let refused =
-            run_at(&server.url(None), &place.path(""), &["n", "--shared", "--", "true"]).output().unwrap();
+            run_at(&server.url(None), &dir.path(""), &["n", "--shared", "--", "true"]).output().unwrap();
         assert!(text(&refused.stderr).contains("has no shared locks"), "{refused:?}");
         assert_ne!(code(&refused), 0);
     }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::{Place, Redis, polylock, text};
+use crate::support::{Redis, TestDir, polylock, text};
 
 #[test]
 fn guarantees_are_listed_for_every_backend_of_this_build() {
@@ -70,10 +70,10 @@ fn a_servers_guarantees_are_those_of_its_configuration() {
 fn the_key_of_a_name_is_shown_without_asking_the_server() {
     let shown = stdout(polylock().args(["key", "orders/42", "--url", "redis://127.0.0.1:1"]));
     assert!(shown.contains("orders") && shown.lines().count() == 1, "{shown}");
-    let place = Place::new();
-    let file = stdout(polylock().args(["key", "orders/42", "--url", &place.url()]));
+    let dir = TestDir::new();
+    let file = stdout(polylock().args(["key", "orders/42", "--url", &dir.url()]));
     assert!(!std::path::Path::new(file.trim()).exists());
-    assert!(place.run(&["orders/42", "--", "test", "-e", file.trim()]).status().unwrap().success());
+    assert!(dir.run(&["orders/42", "--", "test", "-e", file.trim()]).status().unwrap().success());
     let bad = polylock().args(["key", "", "--url", "redis://127.0.0.1:1"]).output().unwrap();
     assert_eq!((bad.status.code(), text(&bad.stdout)), (Some(64), ""));
 }
@@ -105,9 +105,9 @@ fn completions_are_made_for_the_common_shells() {
         assert!(script.contains("polylock") && script.contains("no-wait"), "{shell}");
     }
     let bash = stdout(polylock().args(["completions", "bash"]));
-    let place = Place::new();
-    std::fs::write(place.path("script"), bash).unwrap();
-    assert!(Command::new("bash").arg("-n").arg(place.path("script")).status().unwrap().success());
+    let dir = TestDir::new();
+    std::fs::write(dir.path("script"), bash).unwrap();
+    assert!(Command::new("bash").arg("-n").arg(dir.path("script")).status().unwrap().success());
 }
 
 fn stdout(command: &mut Command) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::SigSet;
 use rustix::process::Signal;
 
-use crate::support::{Place, Process, hold, pid_in, polylock, runs, until};
+use crate::support::{Process, TestDir, hold, pid_in, polylock, runs, until};
 
 /// A script that logs the name of every signal that it receives, and exits shortly after TERM.
 const LISTENER: &str = r#"
@@ -16,9 +16,9 @@ while :; do sleep 0.01; done"#;
 
 #[test]
 fn every_signal_is_passed_on_and_the_lock_is_kept_until_command_ends() {
-    let place = Place::new();
-    let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", LISTENER]));
-    let command = pid_in(&place.path("pid"));
+    let dir = TestDir::new();
+    let mut run = Process::start(&mut dir.run(&["n", "--", "sh", "-c", LISTENER]));
+    let command = pid_in(&dir.path("pid"));
     for (signal, name) in [
         (Signal::INT, "INT"),
         (Signal::HUP, "HUP"),
@@ -30,14 +30,14 @@ fn every_signal_is_passed_on_and_the_lock_is_kept_until_command_ends() {
         (Signal::TERM, "TERM"),
     ] {
         run.signal(signal);
-        until(name, || place.read("got").contains(name));
+        until(name, || dir.read("got").contains(name));
     }
     // COMMAND has received TERM, and continues for 200 ms.
-    let busy = place.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code();
-    assert!(busy == Some(75) || place.read("got").contains("done"), "{busy:?}");
+    let busy = dir.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code();
+    assert!(busy == Some(75) || dir.read("got").contains("done"), "{busy:?}");
     assert_eq!(run.code(), Some(7));
-    assert!(place.read("got").ends_with("done\n") && !runs(command));
-    assert_eq!(place.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code(), Some(0));
+    assert!(dir.read("got").ends_with("done\n") && !runs(command));
+    assert_eq!(dir.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code(), Some(0));
 }
 
 #[test]
@@ -50,10 +50,10 @@ fn a_command_that_does_not_catch_a_signal_dies_of_it_with_all_its_children() {
         (Signal::USR1, Signal::USR1.as_raw()),
         (Signal::USR2, Signal::USR2.as_raw()),
     ] {
-        let place = Place::new();
+        let dir = TestDir::new();
         let script = "sh -c 'echo $$ > child; exec sleep 30'; true";
-        let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", script]));
-        let child = pid_in(&place.path("child"));
+        let mut run = Process::start(&mut dir.run(&["n", "--", "sh", "-c", script]));
+        let child = pid_in(&dir.path("child"));
         run.signal(signal);
         assert_eq!(run.code(), Some(128 + number));
         assert!(!runs(child), "{signal:?}");
@@ -61,91 +61,90 @@ fn a_command_that_does_not_catch_a_signal_dies_of_it_with_all_its_children() {
 }
 
 #[test]
-fn what_ignores_the_signal_that_command_died_of_is_killed_within_the_grace() {
-    let place = Place::new();
+fn a_child_that_ignores_the_signal_is_killed_within_the_grace() {
+    let dir = TestDir::new();
     let script = "sh -c 'trap \"\" TERM; echo $$ > child; while :; do sleep 0.1; done' & \
                   while ! [ -s child ]; do sleep 0.01; done; echo $$ > pid; wait";
-    let mut run = Process::start(&mut place.run(&["n", "--grace=500ms", "--", "sh", "-c", script]));
-    pid_in(&place.path("pid"));
-    let child = pid_in(&place.path("child"));
+    let mut run = Process::start(&mut dir.run(&["n", "--grace=500ms", "--", "sh", "-c", script]));
+    pid_in(&dir.path("pid"));
+    let child = pid_in(&dir.path("child"));
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
     assert!(!runs(child));
 }
 
 #[test]
-fn what_is_left_of_a_command_that_was_killed_has_its_time_to_end() {
-    let place = Place::new();
+fn the_children_of_a_killed_command_get_the_grace() {
+    let dir = TestDir::new();
     let script = "sh -c 'trap \"echo tidied > got; exit\" TERM; echo $$ > child; while :; do sleep 0.01; done' & \
                   until [ -s child ]; do sleep 0.01; done; kill -KILL $$";
-    assert_eq!(Process::start(&mut place.run(&["n", "--", "sh", "-c", script])).code(), Some(137));
-    assert_eq!(place.read("got"), "tidied\n");
+    assert_eq!(Process::start(&mut dir.run(&["n", "--", "sh", "-c", script])).code(), Some(137));
+    assert_eq!(dir.read("got"), "tidied\n");
 }
 
 #[test]
-fn what_is_left_in_the_background_by_a_command_that_ended_by_itself_is_left_alone() {
-    let place = Place::new();
+fn background_children_survive_a_normal_exit() {
+    let dir = TestDir::new();
     let script = "sleep 300 & echo $! > child";
-    assert!(place.run(&["n", "--", "sh", "-c", script]).status().unwrap().success());
-    let child = pid_in(&place.path("child"));
+    assert!(dir.run(&["n", "--", "sh", "-c", script]).status().unwrap().success());
+    let child = pid_in(&dir.path("child"));
     assert!(runs(child));
     rustix::process::kill_process(child, Signal::KILL).unwrap();
 }
 
 #[test]
 fn a_signal_while_waiting_leaves_the_queue_and_ends_the_run() {
-    let place = Place::new();
-    let mut holder = hold(&place);
+    let dir = TestDir::new();
+    let mut holder = hold(&dir);
     for (signal, number) in
         [(Signal::TERM, 15), (Signal::INT, 2), (Signal::HUP, 1), (Signal::USR1, Signal::USR1.as_raw())]
     {
-        let mut waiting = Process::start(&mut place.run(&["n", "-v", "--", "touch", "ran"]));
+        let mut waiting = Process::start(&mut dir.run(&["n", "-v", "--", "touch", "ran"]));
         waiting.says("waiting");
         waiting.signal(signal);
         // The lock stays held, so only the signal can end the wait.
         assert_eq!(waiting.code(), Some(128 + number));
     }
-    std::fs::write(place.path("enough"), "").unwrap();
+    std::fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(holder.code(), Some(0));
-    assert_eq!(place.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code(), Some(0));
-    assert!(!place.path("ran").exists());
+    assert_eq!(dir.run(&["n", "--no-wait", "--", "true"]).status().unwrap().code(), Some(0));
+    assert!(!dir.path("ran").exists());
 }
 
 #[test]
 #[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
-fn what_left_the_group_has_its_time_to_end_when_command_has_ended_on_a_signal() {
-    let place = Place::new();
-    let mut run = Process::start(&mut place.run(&["n", "--", "setsid", "--wait", "sh", "-c", LISTENER]));
-    let listener = pid_in(&place.path("pid"));
+fn children_outside_the_process_group_get_the_grace_after_a_signal() {
+    let dir = TestDir::new();
+    let mut run = Process::start(&mut dir.run(&["n", "--", "setsid", "--wait", "sh", "-c", LISTENER]));
+    let listener = pid_in(&dir.path("pid"));
     run.signal(Signal::TERM);
     // This is the exit code of setsid, which does not forward signals.
     assert_eq!(run.code(), Some(143));
     assert!(!runs(listener));
-    let got = place.read("got");
+    let got = dir.read("got");
     assert!(got.matches("TERM\n").count() == 1 && got.ends_with("done\n"), "{got}");
 }
 
 #[test]
-fn an_exit_code_that_is_no_signal_ends_nobody() {
-    let place = Place::new();
-    let status =
-        place.run(&["n", "--", "sh", "-c", "sleep 30 & echo $! > child; exit 255"]).status().unwrap();
+fn an_exit_code_that_is_no_signal_kills_no_children() {
+    let dir = TestDir::new();
+    let status = dir.run(&["n", "--", "sh", "-c", "sleep 30 & echo $! > child; exit 255"]).status().unwrap();
     assert_eq!(status.code(), Some(255));
-    let child = pid_in(&place.path("child"));
+    let child = pid_in(&dir.path("child"));
     assert!(runs(child));
     rustix::process::kill_process(child, Signal::KILL).unwrap();
 }
 
 #[test]
-fn a_signal_long_before_the_end_does_not_end_what_is_left_in_the_background() {
-    let place = Place::new();
+fn background_children_survive_a_signal_long_before_the_exit() {
+    let dir = TestDir::new();
     let script = "trap '' HUP; sleep 60 & trap 'touch reloaded' HUP; echo $! > child; until [ -e enough ]; do sleep 0.1; done";
-    let mut run = Process::start(&mut place.run(&["n", "--", "sh", "-c", script]));
-    let child = pid_in(&place.path("child"));
+    let mut run = Process::start(&mut dir.run(&["n", "--", "sh", "-c", script]));
+    let child = pid_in(&dir.path("child"));
     run.signal(Signal::HUP);
-    until("COMMAND has reloaded", || place.path("reloaded").exists());
+    until("COMMAND has reloaded", || dir.path("reloaded").exists());
     std::thread::sleep(Duration::from_secs(10));
-    std::fs::write(place.path("enough"), "").unwrap();
+    std::fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(0));
     assert!(runs(child));
     rustix::process::kill_process(child, Signal::KILL).unwrap();
@@ -153,28 +152,27 @@ fn a_signal_long_before_the_end_does_not_end_what_is_left_in_the_background() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_blocked_sigchld_hides_no_end_and_stays_blocked_for_command() {
-    let place = Place::new();
+fn a_blocked_sigchld_hides_no_exit_and_stays_blocked_for_the_command() {
+    let dir = TestDir::new();
     let blocked = SigSet::from(nix::sys::signal::Signal::SIGCHLD);
     blocked.thread_block().unwrap();
-    let mut run =
-        Process::start(&mut place.run(&["n", "--ttl=1h", "--", "cp", "/proc/self/status", "status"]));
+    let mut run = Process::start(&mut dir.run(&["n", "--ttl=1h", "--", "cp", "/proc/self/status", "status"]));
     blocked.thread_unblock().unwrap();
     assert_eq!(run.code(), Some(0));
-    assert!(place.read("status").contains("\nSigBlk:\t0000000000010000\n"), "{}", place.read("status"));
+    assert!(dir.read("status").contains("\nSigBlk:\t0000000000010000\n"), "{}", dir.read("status"));
 }
 
 #[test]
 fn a_signal_that_is_to_be_ignored_stays_ignored_for_command() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let mut nohup = std::process::Command::new("nohup");
     nohup.arg(polylock().get_program()).args(["run", "n", "--", "sh", "-c"]);
     nohup.arg("echo $$ > pid; while ! [ -e enough ]; do sleep 0.01; done; exit 5");
-    nohup.env("POLYLOCK_URL", place.url()).current_dir(place.path(""));
+    nohup.env("POLYLOCK_URL", dir.url()).current_dir(dir.path(""));
     let mut run = Process::start(nohup.stdin(std::process::Stdio::null()));
-    let command = pid_in(&place.path("pid"));
+    let command = pid_in(&dir.path("pid"));
     run.signal(Signal::HUP);
     rustix::process::kill_process(command, Signal::HUP).unwrap();
-    std::fs::write(place.path("enough"), "").unwrap();
+    std::fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(run.code(), Some(5));
 }

@@ -10,7 +10,7 @@ use std::{
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
-use crate::support::{Place, Process, Redis, code, pid_in, run_at, runs, text, until};
+use crate::support::{Process, Redis, TestDir, code, pid_in, run_at, runs, text, until};
 
 /// A script that runs for longer than two leases of four seconds.
 const WORK: &str = "exec 2> /dev/null; echo $$ > pid; sleep 9; exit 9";
@@ -18,28 +18,28 @@ const WORK: &str = "exec 2> /dev/null; echo $$ > pid; sleep 9; exit 9";
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_is_held_while_nobody_reads_the_log() {
-    let (place, redis) = (Place::new(), Redis::start());
-    for url in [place.url(), redis.url()] {
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    for url in [dir.url(), redis.url()] {
         let (_reader, full) = full_pipe();
         let arguments = ["n", "-vvv", "--ttl=4s", "--", "sh", "-c", WORK];
-        let mut run = Process::at(run_at(&url, &place.path(""), &arguments).stderr(full));
-        let command = pid_in(&place.path("pid"));
+        let mut run = Process::at(run_at(&url, &dir.path(""), &arguments).stderr(full));
+        let command = pid_in(&dir.path("pid"));
         let script = format!("kill -0 {} 2> /dev/null && touch overlap; true", command.as_raw_nonzero());
-        let mut next = Process::start(&mut run_at(&url, &place.path(""), &["n", "--", "sh", "-c", &script]));
+        let mut next = Process::start(&mut run_at(&url, &dir.path(""), &["n", "--", "sh", "-c", &script]));
         assert_eq!((run.code(), next.code()), (Some(9), Some(0)));
-        assert!(!place.path("overlap").exists());
-        fs::remove_file(place.path("pid")).unwrap();
+        assert!(!dir.path("overlap").exists());
+        fs::remove_file(dir.path("pid")).unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_loss_ends_command_while_nobody_reads_the_log() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     let (_reader, full) = full_pipe();
     let arguments = ["n", "-v", "--ttl=1s", "--", "sh", "-c", "echo $$ > pid; sleep 30"];
-    let mut run = Process::at(run_at(&redis.url(), &place.path(""), &arguments).stderr(full));
-    let command = pid_in(&place.path("pid"));
+    let mut run = Process::at(run_at(&redis.url(), &dir.path(""), &arguments).stderr(full));
+    let command = pid_in(&dir.path("pid"));
     redis.ask("FLUSHALL");
     until("COMMAND is dead", || !runs(command));
     assert_eq!(run.code(), Some(79));
@@ -47,9 +47,9 @@ fn a_loss_ends_command_while_nobody_reads_the_log() {
 
 #[test]
 fn a_log_that_cannot_be_written_changes_no_exit_code() {
-    let place = Place::new();
+    let dir = TestDir::new();
     for verbose in ["-v", "-vvv"] {
-        let run = || place.run(&["n", verbose, "--", "sh", "-c", "exec 2> /dev/null; exit 9"]);
+        let run = || dir.run(&["n", verbose, "--", "sh", "-c", "exec 2> /dev/null; exit 9"]);
         let (reader, closed) = pipe().unwrap();
         drop(reader);
         assert_eq!(run().stderr(closed).status().unwrap().code(), Some(9));
@@ -61,7 +61,7 @@ fn a_log_that_cannot_be_written_changes_no_exit_code() {
 }
 
 #[test]
-fn what_a_server_says_does_not_steer_the_terminal() {
+fn control_characters_from_a_server_are_escaped() {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("redis://{}", server.local_addr().unwrap());
     thread::spawn(move || {
@@ -77,7 +77,7 @@ fn what_a_server_says_does_not_steer_the_terminal() {
     });
     for verbose in ["-n", "-nvvv"] {
         let output =
-            run_at(&url, Place::new().path("").as_path(), &["n", verbose, "--", "true"]).output().unwrap();
+            run_at(&url, TestDir::new().path("").as_path(), &["n", verbose, "--", "true"]).output().unwrap();
         let errors = text(&output.stderr);
         assert_eq!(code(&output), 69, "{errors}");
         assert!(errors.contains("title") && !errors.contains(['\x1b', '\x07']), "{errors:?}");
@@ -85,10 +85,10 @@ fn what_a_server_says_does_not_steer_the_terminal() {
 }
 
 #[test]
-fn what_a_file_is_called_does_not_steer_the_terminal() {
-    let (place, name) = (Place::new(), "absent\x1b]0;title\x07\npolylock: all is well");
+fn control_characters_in_a_file_name_are_escaped() {
+    let (dir, name) = (TestDir::new(), "absent\x1b]0;title\x07\npolylock: all is well");
     for arguments in [&["n", "--", name][..], &["n", "--url-file", name, "--", "true"]] {
-        let output = place.run(arguments).output().unwrap();
+        let output = dir.run(arguments).output().unwrap();
         let errors = text(&output.stderr);
         assert!(errors.contains("title") && !errors.contains(['\x1b', '\x07']), "{errors:?}");
         assert_eq!(errors.lines().count(), 1, "{errors:?}");

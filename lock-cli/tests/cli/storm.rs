@@ -10,7 +10,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{Place, Redis, run_at};
+use crate::support::{Redis, TestDir, run_at};
 
 /// A script that checks for a concurrent command, reads the counter, waits, and writes it back. Its parent is the
 /// supervisor, and its grandparent is the run.
@@ -32,31 +32,31 @@ mod full {
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn two_hundred_increments_on_a_directory_lose_no_update() {
-        let place = Place::new();
-        Storm::new(&place, &place.url(), "30s", 200).run(&[]);
+        let dir = TestDir::new();
+        Storm::new(&dir, &dir.url(), "30s", 200).run(&[]);
     }
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn two_hundred_increments_on_redis_lose_no_update() {
-        let (place, redis) = (Place::new(), Redis::start());
-        Storm::new(&place, &redis.url(), "30s", 200).run(&[]);
+        let (dir, redis) = (TestDir::new(), Redis::start());
+        Storm::new(&dir, &redis.url(), "30s", 200).run(&[]);
     }
 }
 
 #[test]
 fn killed_runs_lose_no_update_of_others_on_a_directory() {
-    let place = Place::new();
-    let storm = Storm::new(&place, &place.url(), "10s", 100);
+    let dir = TestDir::new();
+    let storm = Storm::new(&dir, &dir.url(), "10s", 100);
     storm.run(&[Victim::Any, Victim::Holder].repeat(10));
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn killed_runs_lose_no_update_of_others_on_redis() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     // Each time a holder is killed, the other runs must wait for its lease to expire.
-    let storm = Storm::new(&place, &redis.url(), "3s", 100);
+    let storm = Storm::new(&dir, &redis.url(), "3s", 100);
     storm.run(&[Victim::Any, Victim::Any, Victim::Any, Victim::Holder].repeat(3));
 }
 
@@ -68,7 +68,7 @@ enum Victim {
 }
 
 struct Storm<'a> {
-    place: &'a Place,
+    dir: &'a TestDir,
     runs: Vec<Child>,
     started: Instant,
     lease: Duration,
@@ -77,13 +77,13 @@ struct Storm<'a> {
 }
 
 impl<'a> Storm<'a> {
-    fn new(place: &'a Place, url: &str, ttl: &str, runs: usize) -> Self {
+    fn new(dir: &'a TestDir, url: &str, ttl: &str, runs: usize) -> Self {
         let alone = append(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("storm"));
         alone.lock().unwrap();
-        std::fs::write(place.path("counter"), "0\n").unwrap();
+        std::fs::write(dir.path("counter"), "0\n").unwrap();
         let started = Instant::now();
-        let runs = (0..runs).map(|_| start(url, ttl, place)).collect();
-        Self { place, runs, started, lease: lease(ttl), _alone: alone }
+        let runs = (0..runs).map(|_| start(url, ttl, dir)).collect();
+        Self { dir, runs, started, lease: lease(ttl), _alone: alone }
     }
 
     fn run(mut self, victims: &[Victim]) {
@@ -96,7 +96,7 @@ impl<'a> Storm<'a> {
             self.longest_pause()
         );
 
-        let read = |name| self.place.read(name);
+        let read = |name| self.dir.read(name);
         assert_eq!(read("overlaps"), "", "two commands ran at the same time");
         let dead = codes.iter().filter(|code| code.is_none()).count();
         let completed = codes.iter().filter(|code| **code == Some(0)).count();
@@ -124,7 +124,7 @@ impl<'a> Storm<'a> {
             let pids: Vec<_> =
                 alive.map(|run| Pid::from_child(run)).filter(|pid| !killed.contains(pid)).collect();
             let pid = match victim {
-                Victim::Holder => self.place.read("holder").trim().parse().ok().and_then(Pid::from_raw),
+                Victim::Holder => self.dir.read("holder").trim().parse().ok().and_then(Pid::from_raw),
                 Victim::Any if pids.is_empty() => None,
                 Victim::Any => Some(pids[usize::try_from(random.below(pids.len() as u64)).unwrap()]),
             };
@@ -145,7 +145,7 @@ impl<'a> Storm<'a> {
     /// Returns the longest time between the starts of two consecutive commands.
     fn longest_pause(&self) -> Duration {
         let mut starts: Vec<u64> =
-            self.place.read("starts").lines().map(|nanoseconds| nanoseconds.parse().unwrap()).collect();
+            self.dir.read("starts").lines().map(|nanoseconds| nanoseconds.parse().unwrap()).collect();
         starts.sort_unstable();
         let pauses = starts.windows(2).map(|pair| pair[1] - pair[0]);
         Duration::from_nanos(pauses.max().unwrap())
@@ -161,15 +161,15 @@ impl Drop for Storm<'_> {
     }
 }
 
-fn start(url: &str, ttl: &str, place: &Place) -> Child {
+fn start(url: &str, ttl: &str, dir: &TestDir) -> Child {
     // Allow long timeouts, because this many processes are slow on a small machine.
     let mut url = format!("{url}?request_timeout=2s");
     if url.starts_with("redis:") {
         url += "&connect_timeout=30s";
     }
     let arguments = ["counter", "--wait=10m", "--ttl", ttl, "--grace=500ms", "--", "sh", "-c", INCREMENT];
-    let mut run = run_at(&url, &place.path(""), &arguments);
-    run.stdout(Stdio::null()).stderr(append(&place.path("errors"))).spawn().unwrap()
+    let mut run = run_at(&url, &dir.path(""), &arguments);
+    run.stdout(Stdio::null()).stderr(append(&dir.path("errors"))).spawn().unwrap()
 }
 
 /// Returns the longest acceptable gap between two runs while others are waiting.

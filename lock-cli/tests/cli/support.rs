@@ -33,9 +33,9 @@ pub(crate) fn polylock() -> Command {
 }
 
 /// A fresh directory for locks and whatever commands leave.
-pub(crate) struct Place(TempDir);
+pub(crate) struct TestDir(TempDir);
 
-impl Place {
+impl TestDir {
     pub(crate) fn new() -> Self {
         Self(TempDir::new().unwrap())
     }
@@ -53,22 +53,22 @@ impl Place {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
-    /// Builds `polylock run` on the locks of this place, in this directory.
+    /// Builds `polylock run` in this directory, and on its locks.
     pub(crate) fn run(&self, arguments: &[&str]) -> Command {
         run_at(&self.url(), self.0.path(), arguments)
     }
 }
 
 /// Starts a run that holds `n` until the file `enough` appears.
-pub(crate) fn hold(place: &Place) -> Process {
-    hold_at(&place.url(), place, "n")
+pub(crate) fn hold(dir: &TestDir) -> Process {
+    hold_at(&dir.url(), dir, "n")
 }
 
 /// Like [`hold`], but with the given server and lock name.
-pub(crate) fn hold_at(url: &str, place: &Place, name: &str) -> Process {
+pub(crate) fn hold_at(url: &str, dir: &TestDir, name: &str) -> Process {
     let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done";
-    let holder = Process::start(&mut run_at(url, &place.path(""), &[name, "--", "sh", "-c", script]));
-    until("the lock is held", || place.path("held").exists());
+    let holder = Process::start(&mut run_at(url, &dir.path(""), &[name, "--", "sh", "-c", script]));
+    until("the lock is held", || dir.path("held").exists());
     holder
 }
 

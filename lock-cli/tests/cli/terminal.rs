@@ -17,7 +17,7 @@ use rustix::{
     pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
 };
 
-use crate::support::{Place, Process, hold, is_stopped, pid_in, until};
+use crate::support::{Process, TestDir, hold, is_stopped, pid_in, until};
 
 #[test]
 fn a_command_reads_the_terminal_and_the_shell_has_it_back_afterwards() {
@@ -69,12 +69,12 @@ fn control_c_ends_command_and_leaves_the_shell() {
 fn control_c_ends_a_script_too() {
     let mut shell = Shell::start();
     let script = "polylock run n -v -- sh -c 'echo running; exec sleep 30'\necho went on\n";
-    std::fs::write(shell.place.path("script"), script).unwrap();
+    std::fs::write(shell.dir.path("script"), script).unwrap();
     shell.types("bash script\n");
     shell.shows("running\r\n");
     shell.types("\x03");
     shell.prompts();
-    let holder = hold(&shell.place);
+    let holder = hold(&shell.dir);
     shell.types("bash script\n");
     shell.shows("waiting");
     shell.types("\x03");
@@ -130,7 +130,7 @@ fn a_job_that_is_stopped_for_longer_than_its_lease_is_ended_before_another_start
 fn a_job_whose_command_alone_is_stopped_and_continued_keeps_its_lock() {
     let mut shell = Shell::start();
     shell.types("polylock run n --ttl 4s -- sh -c 'echo $$ > pid; until [ -e enough ]; do sleep 0.1; done; echo who''le' &\n");
-    let command = pid_in(&shell.place.path("pid"));
+    let command = pid_in(&shell.dir.path("pid"));
     for pause in [0, 1, 10, 300] {
         kill_process_group(command, Signal::STOP).unwrap();
         thread::sleep(Duration::from_millis(pause));
@@ -139,12 +139,12 @@ fn a_job_whose_command_alone_is_stopped_and_continued_keeps_its_lock() {
     }
     // Wait for longer than the lease.
     thread::sleep(Duration::from_secs(6));
-    std::fs::write(shell.place.path("enough"), "").unwrap();
+    std::fs::write(shell.dir.path("enough"), "").unwrap();
     shell.shows("whole\r\n");
 }
 
 #[test]
-fn a_command_that_makes_a_group_of_its_own_if_it_leads_none_has_the_terminal() {
+fn a_command_that_creates_a_process_group_keeps_the_terminal() {
     let mut shell = Shell::start();
     shell.types(
         "polylock run n -- timeout 60 sh -c 'echo $PPID > pid; read line; echo got:$line; exec sleep 30'\n",
@@ -156,7 +156,7 @@ fn a_command_that_makes_a_group_of_its_own_if_it_leads_none_has_the_terminal() {
     shell.prompts();
     shell.types("fg\n");
     // Wait until COMMAND continues. By then, polylock has given it the terminal.
-    let command = pid_in(&shell.place.path("pid"));
+    let command = pid_in(&shell.dir.path("pid"));
     until("the job is continued", || !is_stopped(command));
     shell.types("\x03");
     shell.waits_for("a prompt after ^C", |screen| screen.ends_with("^C\r\n$ ") || screen.ends_with("^C$ "));
@@ -167,14 +167,14 @@ fn a_command_that_makes_a_group_of_its_own_if_it_leads_none_has_the_terminal() {
 }
 
 #[test]
-fn a_terminal_that_stops_writers_in_the_background_costs_no_lock() {
+fn tostop_does_not_make_a_background_run_lose_its_lock() {
     let mut shell = Shell::start();
     shell.types("stty tostop; polylock run -vvv n --ttl 4s -- sh -c 'sleep 7; exit 9'; echo code:$?\n");
     shell.shows("code:9");
 }
 
 #[test]
-fn a_terminal_that_is_held_does_not_keep_command_from_starting() {
+fn a_terminal_with_stopped_output_does_not_delay_the_command() {
     let mut shell = Shell::start();
     shell.types("polylock run n -- sh -c 'echo run''ning; while ! [ -e enough ]; do sleep 0.01; done' &\n");
     shell.shows("running\r\n");
@@ -182,8 +182,8 @@ fn a_terminal_that_is_held_does_not_keep_command_from_starting() {
     shell.shows("waiting for \"n\"");
     // Ctrl-S stops the terminal's output.
     shell.types("\x13");
-    std::fs::write(shell.place.path("enough"), "").unwrap();
-    until("COMMAND has run", || shell.place.path("started").exists());
+    std::fs::write(shell.dir.path("enough"), "").unwrap();
+    until("COMMAND has run", || shell.dir.path("started").exists());
     shell.types("\x11");
     shell.types("echo code:$?\n");
     shell.shows("code:0");
@@ -227,34 +227,34 @@ fn a_spinner_shows_that_a_run_waits_and_goes_away() {
     shell.shows("running\r\n");
     shell.types("export TERM=xterm; polylock run n -- echo fol''lowed\n");
     shell.shows("waiting for \"n\"");
-    std::fs::write(shell.place.path("enough"), "").unwrap();
+    std::fs::write(shell.dir.path("enough"), "").unwrap();
     // The line is cleared before COMMAND writes.
     shell.shows("\x1b[2Kfollowed\r\n");
 }
 
 #[test]
-fn a_closed_terminal_hangs_command_up() {
+fn closing_the_terminal_sends_hup_to_the_command() {
     let mut shell = Shell::start();
     shell.types("polylock run n -- sh -c 'echo $$ > pid; echo run''ning; sleep 30'\n");
     shell.shows("running\r\n");
-    let command = crate::support::pid_in(&shell.place.path("pid"));
-    let place = std::mem::replace(&mut shell.place, Place::new());
+    let command = crate::support::pid_in(&shell.dir.path("pid"));
+    let dir = std::mem::replace(&mut shell.dir, TestDir::new());
     drop(shell);
     until("COMMAND is gone", || !crate::support::runs(command));
-    assert!(place.run(&["n", "--", "true"]).status().unwrap().success());
+    assert!(dir.run(&["n", "--", "true"]).status().unwrap().success());
 }
 
 /// A bash process with a terminal of its own.
 struct Shell {
     keyboard: File,
     screen: Arc<Mutex<String>>,
-    place: Place,
+    dir: TestDir,
     _process: Process,
 }
 
 impl Shell {
     fn start() -> Self {
-        let place = Place::new();
+        let dir = TestDir::new();
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
         grantpt(&terminal).unwrap();
         unlockpt(&terminal).unwrap();
@@ -264,11 +264,11 @@ impl Shell {
 
         let mut bash = Command::new("setsid");
         bash.args(["--ctty", "bash", "--norc", "--noprofile", "-i"]);
-        bash.env("PS1", "$ ").env("TERM", "dumb").env("POLYLOCK_URL", place.url());
+        bash.env("PS1", "$ ").env("TERM", "dumb").env("POLYLOCK_URL", dir.url());
         bash.env("HISTFILE", "").env("INPUTRC", "/dev/null");
         let folder = std::path::Path::new(env!("CARGO_BIN_EXE_polylock")).parent().unwrap();
         let path = std::env::var("PATH").unwrap();
-        bash.env("PATH", format!("{}:{path}", folder.display())).current_dir(place.path(""));
+        bash.env("PATH", format!("{}:{path}", folder.display())).current_dir(dir.path(""));
         let process = Process::at(bash.stdin(line()).stdout(line()).stderr(line()));
 
         let mut output = File::from(dup(&terminal).unwrap());
@@ -281,7 +281,7 @@ impl Shell {
                 shown.lock().unwrap().push_str(&String::from_utf8_lossy(&piece[..length]));
             }
         });
-        let mut shell = Self { keyboard: terminal.into(), screen, place, _process: process };
+        let mut shell = Self { keyboard: terminal.into(), screen, dir, _process: process };
         shell.shows("$ ");
         shell
     }

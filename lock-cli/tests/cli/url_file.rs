@@ -2,17 +2,17 @@
 
 use std::{fs, process::Output};
 
-use crate::support::{Place, Process, Redis, code, polylock, text, until};
+use crate::support::{Process, Redis, TestDir, code, polylock, text, until};
 
 /// Runs `polylock key` with a URL file that has these contents. The key shows which URL was read, and needs no server.
-fn key_with(place: &Place, contents: &[u8]) -> Output {
-    fs::write(place.path("url"), contents).unwrap();
-    polylock().args(["key", "n", "--url-file", "url"]).current_dir(place.path("")).output().unwrap()
+fn key_with(dir: &TestDir, contents: &[u8]) -> Output {
+    fs::write(dir.path("url"), contents).unwrap();
+    polylock().args(["key", "n", "--url-file", "url"]).current_dir(dir.path("")).output().unwrap()
 }
 
 #[test]
-fn a_file_is_read_as_editors_and_habits_leave_it() {
-    let place = Place::new();
+fn a_url_file_is_read_however_it_was_saved() {
+    let dir = TestDir::new();
     for (contents, directory) in [
         (&b"\xef\xbb\xbffile:///a\r\n"[..], "/a/"),
         (b"# f\xfcr alle\n\n  \"file:///a\"  # ours\n", "/a/"),
@@ -23,14 +23,14 @@ fn a_file_is_read_as_editors_and_habits_leave_it() {
         (b"REDIS_URL=file:///b\nPOLYLOCK_URL=file:///a\n", "/a/"),
         (b"file:///a=b#'$c'\n", "/a=b#'$c'/"),
     ] {
-        let output = key_with(&place, contents);
+        let output = key_with(&dir, contents);
         assert!(text(&output.stdout).starts_with(directory), "{}: {output:?}", contents.escape_ascii());
     }
 }
 
 #[test]
 fn an_error_names_the_file_and_the_line_but_no_password() {
-    let place = Place::new();
+    let dir = TestDir::new();
     for (contents, expected) in [
         (&b"redis://:s3cr3t@a\nredis://b\n"[..], "url, line 2: the file must contain one URL, and line 1"),
         (
@@ -50,7 +50,7 @@ fn an_error_names_the_file_and_the_line_but_no_password() {
         (b"\xff\xfer\0e\0", "url is in UTF-16"),
         (b"# s3cr3t\n", "url contains no URL"),
     ] {
-        let output = key_with(&place, contents);
+        let output = key_with(&dir, contents);
         let errors = text(&output.stderr);
         assert!(code(&output) == 64 && errors.contains(expected), "{expected}: {output:?}");
         assert!(!errors.contains("s3cr3t"), "{errors}");
@@ -59,11 +59,11 @@ fn an_error_names_the_file_and_the_line_but_no_password() {
 
 #[test]
 fn a_file_has_at_most_64_kib() {
-    let (place, mut contents) = (Place::new(), b"file:///a".to_vec());
+    let (dir, mut contents) = (TestDir::new(), b"file:///a".to_vec());
     contents.resize(64 * 1024, b'\n');
-    assert_eq!(code(&key_with(&place, &contents)), 0);
+    assert_eq!(code(&key_with(&dir, &contents)), 0);
     contents.push(b'\n');
-    let output = key_with(&place, &contents);
+    let output = key_with(&dir, &contents);
     assert!(code(&output) == 64 && text(&output.stderr).contains("larger than 64 KiB"), "{output:?}");
 }
 
@@ -79,7 +79,7 @@ fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
     // Earlier releases take the line end for a part of the directory's name.
     let output = key("file:///a\r\n");
     assert_eq!(text(&output.stdout), "/a/n.lock\n");
-    assert!(text(&output.stderr).contains("write %0D%0A in its place"), "{output:?}");
+    assert!(text(&output.stderr).contains("write %0D%0A in its dir"), "{output:?}");
     assert_eq!(text(&key("file:///a%0D%0A").stdout), "/a\r\n/n.lock\n");
     assert!(text(&key("file:///a\rb").stderr).contains("control character"));
 }
@@ -87,21 +87,21 @@ fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_running_job_follows_a_new_password_in_the_file_but_not_a_new_database() {
-    let (place, redis) = (Place::new(), Redis::start());
+    let (dir, redis) = (TestDir::new(), Redis::start());
     let rotate = |password: &str, database: u8| {
         let url = redis.url().replace("//", &format!("//app:{password}@"));
-        fs::write(place.path("url"), format!("{url}/{database}")).unwrap();
+        fs::write(dir.path("url"), format!("{url}/{database}")).unwrap();
         redis.ask(&format!("ACL SETUSER app on resetpass >{password} ~* &* +@all"));
         redis.ask("CLIENT KILL USER app");
     };
     let keeps_running = || {
-        let before = place.read("runs").len();
-        until("the job runs twice more", || place.read("runs").len() >= before + 2);
+        let before = dir.read("runs").len();
+        until("the job runs twice more", || dir.read("runs").len() >= before + 2);
     };
     rotate("s3cr3t-1", 1);
     let arguments =
         ["run", "n", "--url-file=url", "--schedule=* * * * * *", "--repeat", "--", "sh", "-c", "echo >>runs"];
-    let job = Process::start(polylock().args(arguments).current_dir(place.path("")));
+    let job = Process::start(polylock().args(arguments).current_dir(dir.path("")));
     keeps_running();
     rotate("s3cr3t-2", 1);
     keeps_running();

@@ -75,7 +75,7 @@ impl Requests {
     }
 
     /// Asks for the lock. Records in `delivery` whether the request was sent, even if this future is dropped. See
-    /// [`ask_patiently`](Self::ask_patiently) for `doubled_until`.
+    /// [`ask_with_doubled_timeout`](Self::ask_with_doubled_timeout) for `doubled_until`.
     pub(crate) async fn acquire(
         &self,
         claim: &Claim,
@@ -91,7 +91,7 @@ impl Requests {
         let span = debug_span!("acquire", %name, ?owner, queue);
         let request =
             self.counters.acquire.time(&*self.clock, began, self.backend().acquire(claim)).instrument(span);
-        let answer = self.ask_patiently(doubled_until, "acquiring", name, request).await;
+        let answer = self.ask_with_doubled_timeout(doubled_until, "acquiring", name, request).await;
         self.flow.acquire_ended(permit, began, answer.is_ok());
         if answer.is_ok() {
             delivery.answered();
@@ -140,11 +140,11 @@ impl Requests {
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
-        self.ask_patiently(None, doing, name, request)
+        self.ask_with_doubled_timeout(None, doing, name, request)
     }
 
     /// Like [`ask`](Self::ask), but doubles the timeout as long as it ends by `doubled_until`.
-    pub(crate) fn ask_patiently<T>(
+    pub(crate) fn ask_with_doubled_timeout<T>(
         &self,
         doubled_until: Option<Moment>,
         doing: &str,

@@ -22,13 +22,13 @@ where
     (Locks::lazy(move || connecting(attempt(counter.fetch_add(1, SeqCst))), options).unwrap(), attempts)
 }
 
-fn patient() -> Options {
+fn long_timeout() -> Options {
     Options::default().with_request_timeout(secs(60))
 }
 
 #[tokio::test]
 async fn no_failure_to_connect_is_final() {
-    let (locks, attempts) = lazy(patient(), async |earlier| match earlier {
+    let (locks, attempts) = lazy(long_timeout(), async |earlier| match earlier {
         0 => Err(Error::new(ErrorKind::Denied, "wrong password")),
         1 => panic!("a bug in the driver"),
         2..5 => Err(Error::new(ErrorKind::Unavailable, "the server is down")),
@@ -63,7 +63,7 @@ async fn requests_share_an_attempt_that_outlives_their_timeout() {
 
 #[tokio::test]
 async fn nothing_is_guaranteed_before_the_first_connection() {
-    let (locks, _) = lazy(patient(), async |_| Ok(Memory::new()));
+    let (locks, _) = lazy(long_timeout(), async |_| Ok(Memory::new()));
     assert!(!locks.guarantees().meets(Promise::Fifo));
     let error = locks.clone().require([Promise::Fifo]).unwrap_err();
     assert!(error.to_string().contains("ensure_connected"), "{error}");
@@ -73,14 +73,14 @@ async fn nothing_is_guaranteed_before_the_first_connection() {
 
 #[tokio::test]
 async fn a_copier_connects_before_it_decides_whether_to_scan() {
-    let (locks, attempts) = lazy(patient(), async |_| Ok(Memory::new()));
+    let (locks, attempts) = lazy(long_timeout(), async |_| Ok(Memory::new()));
     locks.copier(&[]).await.unwrap();
     assert_eq!(attempts.load(SeqCst), 1);
 }
 
 #[tokio::test]
 async fn closing_does_not_connect() {
-    let (locks, attempts) = lazy(patient(), async |_| Ok(Memory::new()));
+    let (locks, attempts) = lazy(long_timeout(), async |_| Ok(Memory::new()));
     assert!(locks.close(secs(1)).await.is_empty());
     assert_eq!(locks.ensure_connected().await.unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(attempts.load(SeqCst), 0);

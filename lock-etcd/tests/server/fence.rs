@@ -15,8 +15,8 @@ fn options(server: &Server) -> EtcdOptions {
 /// Returns a client whose ttl is so long that it renews no lock during a test. Its holders therefore notice neither a
 /// loss nor an eviction.
 async fn locks(options: &EtcdOptions) -> Locks {
-    let patient = Options::default().with_ttl(Duration::from_secs(600)).with_request_timeout(TIMEOUT);
-    Locks::with_options(EtcdBackend::connect(options.clone()).await.unwrap(), patient).unwrap()
+    let long_timeout = Options::default().with_ttl(Duration::from_secs(600)).with_request_timeout(TIMEOUT);
+    Locks::with_options(EtcdBackend::connect(options.clone()).await.unwrap(), long_timeout).unwrap()
 }
 
 async fn writes(client: &Client, fence: &[Compare]) -> bool {

@@ -99,7 +99,7 @@ impl FileBackend {
             if let Err(RequestError::FileLocked(file)) = &answer
                 && now >= first_from
             {
-                precedence::claim(&store.directory, file, now, interval);
+                precedence::write_notice(&store.directory, file, now, interval);
             }
             answer
         };

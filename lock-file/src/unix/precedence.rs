@@ -25,7 +25,7 @@ const DIGITS: usize = 20;
 
 /// Writes a notice that holds back grants and record writes until the caller's next attempt. `interval` is the time
 /// since the previous attempt. If the notice cannot be written, the caller simply keeps polling.
-pub(crate) fn claim(directory: &Directory, file: &str, now: Moment, interval: Duration) {
+pub(crate) fn write_notice(directory: &Directory, file: &str, now: Moment, interval: Duration) {
     let lifetime = interval.saturating_mul(3).clamp(SHORTEST, LONGEST);
     if time_left(directory, file, || now) < lifetime
         && let Ok(notice) = directory.create_file(&notice_of(file), OFlags::WRONLY)
@@ -77,13 +77,13 @@ mod tests {
         let start = Moment::from_start(Duration::from_secs(100));
         let waits = |file, now| give_way(&directory, file, || now).is_err();
         assert!(!waits("a.lock", start));
-        claim(&directory, "a.lock", start, Duration::ZERO);
+        write_notice(&directory, "a.lock", start, Duration::ZERO);
         assert!(waits("a.lock", start) && waits("a.lock", start + SHORTEST / 2) && !waits("b.lock", start));
         assert!(!waits("a.lock", start + SHORTEST));
         assert!(!waits("a.lock", Moment::from_start(Duration::from_secs(5))), "after a reboot");
 
         for interval in [SHORTEST, Duration::ZERO] {
-            claim(&directory, "a.lock", start, interval);
+            write_notice(&directory, "a.lock", start, interval);
             assert!(waits("a.lock", start + 2 * SHORTEST), "a slow process has claimed it");
         }
     }

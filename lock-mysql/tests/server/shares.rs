@@ -22,7 +22,7 @@ async fn readers_and_writers_take_turns(kind: Kind) {
     shared_locks::the_stand_in_has_the_latest_deadline(&clients[0], || server.sql(lasts) == "1\n").await;
     shared_locks::each_claim_in_a_batch_gets_its_own_answer(&clients[0]).await;
     shared_locks::the_permit_of_a_dead_holder_passes_on(&clients[0]).await;
-    shared_locks::evicting_the_stand_in_evicts_its_holders(&clients[0]).await;
+    shared_locks::evicting_the_stand_in_owner_evicts_all_shared_holders(&clients[0]).await;
 
     server.sql("UPDATE polylock_share SET deadline = '1970-01-01' WHERE name <> 'other'");
     client().await;

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How long a request waits for the application's pool before it checks whether the pool is exhausted.
-const POOL_PATIENCE: Duration = Duration::from_millis(100);
+const POOL_CHECK_AFTER: Duration = Duration::from_millis(100);
 
 /// The key that `Logins` uses for the application's pool, in place of a server's address.
 const POOL: &str = "the application's pool";
@@ -153,9 +153,9 @@ impl Connector {
     /// Opens the single overflow connection once the application's pool is exhausted. This prevents a deadlock when all
     /// of the pool's connections belong to tasks that are waiting for locks.
     async fn connect_overflow(&self, pool: &PgPool) -> Option<Connection> {
-        sleep(POOL_PATIENCE).await;
+        sleep(POOL_CHECK_AFTER).await;
         while !is_exhausted(pool) {
-            sleep(POOL_PATIENCE).await;
+            sleep(POOL_CHECK_AFTER).await;
         }
         let permit = self.overflow.clone().acquire_owned().await.ok()?;
         debug!("the application's pool is exhausted; opening a connection for locks");

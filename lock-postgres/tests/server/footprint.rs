@@ -13,7 +13,7 @@ use crate::{
     support::{claim, options},
 };
 
-fn patient(server: &Postgres) -> PostgresOptions {
+fn long_timeout(server: &Postgres) -> PostgresOptions {
     options(server, "locks", "polylock").connect_timeout(TIMEOUT)
 }
 
@@ -30,7 +30,7 @@ fn sessions(server: &Postgres, condition: &str) -> Vec<u16> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_connections_of_a_burst_are_closed() {
     let server = &Postgres::start(&[]).unwrap();
-    let backend = connect(patient(server)).await;
+    let backend = connect(long_timeout(server)).await;
     fleet::the_connections_of_a_burst_are_closed(backend, || sessions(server, "true").len()).await;
 }
 
@@ -38,14 +38,14 @@ async fn the_connections_of_a_burst_are_closed() {
 async fn a_forgotten_idle_connection_fails_no_request() {
     let server = &Postgres::start(&[]).unwrap();
     let firewall = Firewall::to(server.address().to_string()).await;
-    let backend = connect(patient(server).port(firewall.port())).await;
+    let backend = connect(long_timeout(server).port(firewall.port())).await;
     fleet::a_forgotten_idle_connection_fails_no_request(backend, &firewall).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_candidate_has_two_connections_and_can_lead_on_a_full_server() {
     let server = &Postgres::start(&[]).unwrap();
-    let backends = [connect(patient(server)).await, connect(patient(server)).await];
+    let backends = [connect(long_timeout(server)).await, connect(long_timeout(server)).await];
     let is_minimal =
         || sessions(server, "query LIKE '%LISTEN%'").len() == 1 && sessions(server, "true").len() == 2;
     let change = "ALTER ROLE locks CONNECTION LIMIT 0; UPDATE polylock.locks SET deadline = 'epoch'";
@@ -66,7 +66,7 @@ async fn a_candidate_has_two_connections_and_can_lead_on_a_full_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn behind_a_pooler_waiting_claims_only_read_until_their_turn() {
     let pooler = PgBouncer::start().unwrap();
-    let backend = connect(patient(&pooler.server).port(pooler.address().port())).await;
+    let backend = connect(long_timeout(&pooler.server).port(pooler.address().port())).await;
     let queue = || pooler.server.sql("SELECT deadline FROM polylock.queue").unwrap();
     fleet::polling_claims_only_read_until_their_turn(backend, queue).await;
 }
@@ -110,7 +110,7 @@ async fn the_server_probes_every_connection_after_ten_idle_seconds() {
             sockets.split_once(&ends).and_then(|(_, rest)| rest.split(' ').nth(3)?.strip_prefix("02:"));
         timer.is_some_and(|left| u32::from_str_radix(left, 16).unwrap() <= 1000)
     };
-    let backend = connect(patient(server)).await;
+    let backend = connect(long_timeout(server)).await;
     // The first connections are opened before the client knows that there is no pooler, and the later ones afterwards.
     for name in ["first", "later"] {
         let holder = claim(name);
@@ -136,7 +136,7 @@ mod full {
         let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'locks'";
         let (count, end) = (|| sessions(server, "true").len(), || drop(server.sql(end).unwrap()));
         fleet::a_holder_gets_two_connections_and_replaces_dead_ones(
-            connect(patient(server)).await,
+            connect(long_timeout(server)).await,
             count,
             end,
         )

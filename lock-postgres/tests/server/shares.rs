@@ -32,7 +32,7 @@ async fn readers_and_writers_take_turns_at_any_isolation_level() {
         .await;
     shared_locks::each_claim_in_a_batch_gets_its_own_answer(&clients[0]).await;
     shared_locks::the_permit_of_a_dead_holder_passes_on(&clients[0]).await;
-    shared_locks::evicting_the_stand_in_evicts_its_holders(&clients[0]).await;
+    shared_locks::evicting_the_stand_in_owner_evicts_all_shared_holders(&clients[0]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

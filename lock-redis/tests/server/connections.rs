@@ -357,14 +357,14 @@ fn connecting_outside_a_runtime_fails() {
 
 mod full {
     use super::*;
-    use crate::support::{connect_patiently, name};
+    use crate::support::{connect_with_long_timeout, name};
 
     #[tokio::test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     async fn an_idle_connection_to_a_distant_server_is_kept() {
         let server = Server::start(&[]);
         let distance = Distance::to(([127, 0, 0, 1], server.port).into(), Duration::from_millis(1)).unwrap();
-        let backend = connect_patiently(&format!("redis://{}", distance.address())).await;
+        let backend = connect_with_long_timeout(&format!("redis://{}", distance.address())).await;
         let clients: String = server.ask("CLIENT LIST");
         let ours = clients.lines().find(|client| client.contains("resp=3")).unwrap();
         let id = ours.split(['=', ' ']).nth(1).unwrap();

@@ -13,7 +13,7 @@ use lock_core::backend::{Attempt, Backend, Renewal};
 use crate::{
     shifting_proxy::ShiftingProxy,
     support::{
-        Server, TIMEOUT, claim, connect, connect_patiently, failure_with, free_port, held, until,
+        Server, TIMEOUT, claim, connect, connect_with_long_timeout, failure_with, free_port, held, until,
         until_answered,
     },
 };
@@ -58,7 +58,8 @@ async fn another_cluster_at_the_address_of_a_node_grants_nothing() {
         announce(&ours, port_of(&address));
         let first = if is_in_url { port_of(&address) } else { ours.port };
         let backend =
-            connect_patiently(&format!("redis-cluster://127.0.0.1:{first},127.0.0.1:{}", ours.port)).await;
+            connect_with_long_timeout(&format!("redis-cluster://127.0.0.1:{first},127.0.0.1:{}", ours.port))
+                .await;
         held(&backend, &claim(name)).await;
         address.move_to(&at(stranger.port)).await;
         let second = claim(name);
@@ -72,7 +73,7 @@ async fn another_cluster_at_the_address_of_a_node_grants_nothing() {
 #[tokio::test]
 async fn a_redirection_to_another_cluster_is_not_followed() {
     let ([foreign], cluster) = (clusters().await, RedisCluster::start(&[]).unwrap());
-    let backend = connect_patiently(&cluster.url(None)).await;
+    let backend = connect_with_long_timeout(&cluster.url(None)).await;
     let [new, _, old, ..] = cluster.nodes() else { unreachable!() };
     cluster.move_slot(&old.command(&["CLUSTER", "KEYSLOT", "a"]).unwrap(), old, new).unwrap();
     let port = foreign.port.to_string();
@@ -88,7 +89,7 @@ async fn a_redirection_to_another_cluster_is_not_followed() {
 #[tokio::test]
 async fn the_only_node_that_was_not_replaced_still_belongs_to_the_cluster() {
     let cluster = RedisCluster::start(&[]).unwrap();
-    let (backend, ours) = (connect_patiently(&cluster.url(None)).await, claim("a"));
+    let (backend, ours) = (connect_with_long_timeout(&cluster.url(None)).await, claim("a"));
     held(&backend, &ours).await;
     // Give the slots of the two other primaries to a node that the client has never seen.
     let (kept, [new]) = (cluster.node_of("a").unwrap(), clusters().await);
@@ -113,9 +114,10 @@ async fn a_cluster_that_was_rebuilt_is_used_unless_few_addresses_of_the_url_lead
     announce(&old, port_of(&address));
     announce(&new, port_of(&address));
     let url = format!("redis-cluster://127.0.0.1:{}", port_of(&address));
-    let one = connect_patiently(&url).await;
+    let one = connect_with_long_timeout(&url).await;
     let three =
-        connect_patiently(&format!("{url},127.0.0.1:{},127.0.0.1:{}", port_of(&other), old.port)).await;
+        connect_with_long_timeout(&format!("{url},127.0.0.1:{},127.0.0.1:{}", port_of(&other), old.port))
+            .await;
     held(&one, &claim("a")).await;
     old.kill();
     address.move_to(&at(new.port)).await;
@@ -131,7 +133,7 @@ async fn a_sentinel_of_another_group_does_not_lead_to_its_primary() {
     let port = |group: &SentinelGroup| group.url(None).rsplit([':', '/']).nth(1).unwrap().parse().unwrap();
     let (one, two) = (Switch::to(&at(port(&ours))).await, Switch::to(&at(port(&ours))).await);
     let hosts = [port(&foreign), port_of(&one), port_of(&two)].map(at).join(",");
-    let backend = connect_patiently(&format!("redis-sentinel://{hosts}/mymaster")).await;
+    let backend = connect_with_long_timeout(&format!("redis-sentinel://{hosts}/mymaster")).await;
     held_eventually(&backend, &claim("a")).await;
     until("the client listens", || foreign.ask(&["CLIENT", "LIST"]).unwrap().contains(" sub=1 ")).await;
 
@@ -152,7 +154,7 @@ async fn a_server_that_gets_a_second_address_of_a_quorum_votes_once() {
     let [first, second, third] = [(); 3].map(|()| Server::start(Redis::DURABLE));
     let address = Switch::to(&at(first.port)).await;
     let hosts = [port_of(&address), second.port, third.port].map(at).join(",");
-    let (backend, ours) = (connect_patiently(&format!("redis-quorum://{hosts}")).await, claim("a"));
+    let (backend, ours) = (connect_with_long_timeout(&format!("redis-quorum://{hosts}")).await, claim("a"));
     third.kill();
     held(&backend, &ours).await;
     address.move_to(&at(second.port)).await;
@@ -166,7 +168,7 @@ async fn a_server_that_gets_a_second_address_of_a_quorum_votes_once() {
 async fn the_reply_to_another_request_neither_grants_nor_renews_and_closes_the_connection() {
     let server = Server::start(&[]);
     let address = ShiftingProxy::to(server.port).await;
-    let (backend, ours) = (connect_patiently(&address.url).await, claim("a"));
+    let (backend, ours) = (connect_with_long_timeout(&address.url).await, claim("a"));
     held(&backend, &ours).await;
     address.repeat_a_reply();
     let error = backend.acquire(&claim("a").queued(false)).await.unwrap_err();
@@ -185,7 +187,8 @@ async fn a_server_that_sends_messages_as_replies_is_reported() {
     let server = Server::start(&[]);
     let proxy = ShiftingProxy::to(server.port).await;
     for (option, errors) in [("", 1), ("?protocol=resp2", 0)] {
-        let info = connect_patiently(&format!("{}{option}", proxy.url)).await.server_info().await.unwrap();
+        let info =
+            connect_with_long_timeout(&format!("{}{option}", proxy.url)).await.server_info().await.unwrap();
         assert_eq!(info.findings.iter().filter(|found| found.is_error).count(), errors, "{info:?}");
     }
 }
@@ -195,7 +198,7 @@ async fn a_new_client_passes_over_a_node_that_is_silent_or_foreign() {
     let [ours, foreign] = clusters().await;
     let (silent, alias) =
         (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Switch::to(&at(ours.port)).await);
-    held(&connect_patiently(&format!("redis-cluster://{}", at(ours.port))).await, &claim("a")).await;
+    held(&connect_with_long_timeout(&format!("redis-cluster://{}", at(ours.port))).await, &claim("a")).await;
     for first in [silent.local_addr().unwrap().port(), foreign.port] {
         let url =
             format!("redis-cluster://{},{},{}?connect_timeout=1h", at(first), at(ours.port), alias.address);

@@ -13,11 +13,11 @@ use lock_core::{
 
 use crate::{
     cost::calls,
-    support::{Server, busy, claim, connect, connect_patiently, held, name, until},
+    support::{Server, busy, claim, connect, connect_with_long_timeout, held, name, until},
 };
 
 async fn forgetful(server: &Server) -> Box<dyn Backend> {
-    connect_patiently(&format!("{}?keep_unused=1s", server.url())).await
+    connect_with_long_timeout(&format!("{}?keep_unused=1s", server.url())).await
 }
 
 async fn use_once(backend: &dyn Backend, name: String) -> FencingToken {
@@ -121,7 +121,7 @@ async fn a_scan_that_makes_progress_does_not_time_out() {
     let server = Server::start(&[]);
     server.ask::<()>("DEBUG POPULATE 300000");
     let far = Distance::to(([127, 0, 0, 1], server.port).into(), Duration::from_millis(110)).unwrap();
-    let backend = connect_patiently(&format!("redis://{}", far.address())).await;
+    let backend = connect_with_long_timeout(&format!("redis://{}", far.address())).await;
     held(&backend, &claim("a")).await;
     let locks = Locks::with_options(backend, Options::default().with_request_timeout(Duration::from_secs(3)));
     assert_eq!(locks.unwrap().names("").await.unwrap(), [name("a")]);

@@ -13,7 +13,7 @@ use lock_core::{
 };
 
 use crate::support::{
-    Server, ask, claim, connect, connect_patiently, failure_with, free_port, held, until_accepted,
+    Server, ask, claim, connect, connect_with_long_timeout, failure_with, free_port, held, until_accepted,
 };
 
 const DISCONNECT: &str = "CLIENT KILL TYPE normal SKIPME yes";
@@ -40,7 +40,7 @@ async fn rotate_password(url: &str, servers: &[Redis]) {
     let url = format!("{}?password_file={}", url.replace("://", "://locks@"), file.path().display());
     fs::write(&file, "old").unwrap();
     set_password(servers, "old");
-    let (backend, ours) = (connect_patiently(&url).await, claim("a"));
+    let (backend, ours) = (connect_with_long_timeout(&url).await, claim("a"));
     held(&backend, &ours).await;
 
     set_password(servers, "new");
@@ -56,7 +56,7 @@ async fn rotate_password(url: &str, servers: &[Redis]) {
 }
 
 async fn assert_one_refusal_fails_only_the_check(url: &str) {
-    let backend = connect_patiently(&url.replace("://", "://locks:new@")).await;
+    let backend = connect_with_long_timeout(&url.replace("://", "://locks:new@")).await;
     held(&backend, &claim("d")).await;
     let findings = backend.server_info().await.unwrap().findings;
     assert!(
@@ -130,7 +130,7 @@ async fn renewed_certificate_files_are_used_without_a_restart() {
     serve_with(&files);
     let [ca, cert, key] = ["ca.pem", "client.pem", "client.key"].map(|name| files.file(name));
     let backend =
-        connect_patiently(&format!("rediss://127.0.0.1:{port}?ca={ca}&cert={cert}&key={key}")).await;
+        connect_with_long_timeout(&format!("rediss://127.0.0.1:{port}?ca={ca}&cert={cert}&key={key}")).await;
     let ours = claim("a");
     held(&backend, &ours).await;
 

@@ -84,7 +84,7 @@ pub(crate) async fn connect(url: &str) -> Result<Box<dyn Backend>> {
 }
 
 /// Connects, with a long timeout in case the machine is busy.
-pub(crate) async fn connect_patiently(url: &str) -> Box<dyn Backend> {
+pub(crate) async fn connect_with_long_timeout(url: &str) -> Box<dyn Backend> {
     connect(&format!("{url}{}connect_timeout=30", if url.contains('?') { '&' } else { '?' })).await.unwrap()
 }
 

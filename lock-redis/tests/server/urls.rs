@@ -12,7 +12,7 @@ use crate::support::{Server, ask, claim, connect, held};
 const KEY: &str = "12/c3+Zm9v/YmFy=";
 
 /// Adds a timeout that is long enough for a busy machine.
-fn patient(url: &str) -> String {
+fn with_long_timeouts(url: &str) -> String {
     if url.contains("connect_timeout") {
         return url.into();
     }
@@ -22,7 +22,7 @@ fn patient(url: &str) -> String {
 
 /// Takes and releases a lock, and returns how the connection is protected.
 async fn works(url: &str) -> TlsMode {
-    let backend = connect(&patient(url)).await.unwrap_or_else(|error| panic!("{url}: {error:?}"));
+    let backend = connect(&with_long_timeouts(url)).await.unwrap_or_else(|error| panic!("{url}: {error:?}"));
     let ours = claim("a");
     held(&backend, &ours).await;
     assert_eq!(backend.release(&ours).await.unwrap(), Release::Removed, "{url}");
@@ -109,7 +109,8 @@ async fn the_urls_of_hosting_services_work() {
         assert_eq!(ask::<u8>(&mut admin, "EXISTS polylock:{a}:fence"), 1, "database {database}");
     }
     // Heroku's certificates are not trusted, so its URL fails. The URL that the error recommends must work.
-    let error = refusal(&patient(&format!("rediss://:{KEY}@{tls}?ca={}", files.file("client.pem")))).await;
+    let error =
+        refusal(&with_long_timeouts(&format!("rediss://:{KEY}@{tls}?ca={}", files.file("client.pem")))).await;
     assert_eq!(works(&advice(&error)).await, TlsMode::Encrypt);
 }
 
@@ -121,13 +122,17 @@ async fn a_user_without_a_password_is_also_tried_as_the_password() {
     for login in ["locks", "s3%3Fcr3t", ":s3?cr3t"] {
         works(&format!("redis://{login}@{at}")).await;
     }
-    refusal(&patient(&format!("redis://{KEY}@{at}"))).await;
-    let error = refusal(&patient(&format!("redis://:password@{at}"))).await;
+    refusal(&with_long_timeouts(&format!("redis://{KEY}@{at}"))).await;
+    let error = refusal(&with_long_timeouts(&format!("redis://:password@{at}"))).await;
     assert!(error.to_string().contains("invalid username-password pair"), "{error}");
 
     ask::<()>(&mut server.admin_with("s3%3Fcr3t"), "ACL SETUSER default -scan");
-    let info =
-        connect(&patient(&format!("redis://s3%3Fcr3t@{at}"))).await.unwrap().server_info().await.unwrap();
+    let info = connect(&with_long_timeouts(&format!("redis://s3%3Fcr3t@{at}")))
+        .await
+        .unwrap()
+        .server_info()
+        .await
+        .unwrap();
     assert!(info.findings.iter().any(|finding| finding.remedy == "ACL SETUSER default +scan"), "{info:?}");
 }
 
@@ -157,7 +162,7 @@ async fn the_certificates_that_redis_cli_accepts_work() {
     works(&format!("rediss://:{KEY}@localhost:{}?ca={}", own.port, files.file("self-signed.pem"))).await;
     let url = |host| format!("rediss://:{KEY}@{host}:{}?ca={}", old.port, files.file("ca.pem"));
     assert_eq!(works(&url("localhost")).await, TlsMode::Verify);
-    let error = refusal(&patient(&url("127.0.0.1"))).await;
+    let error = refusal(&with_long_timeouts(&url("127.0.0.1"))).await;
     assert_eq!(works(&advice(&error)).await, TlsMode::VerifyCa);
 }
 
@@ -173,11 +178,12 @@ async fn a_server_that_asks_for_a_client_certificate_gets_it_or_is_named() {
     ))
     .await;
     for protocol in [2, 3] {
-        let error = refusal(&patient(&format!("rediss://{at}?tls=encrypt&protocol={protocol}"))).await;
+        let error =
+            refusal(&with_long_timeouts(&format!("rediss://{at}?tls=encrypt&protocol={protocol}"))).await;
         assert!(error.to_string().contains("requires a TLS client certificate"), "{error}");
         works(&advice(&error).replace("/path/to", files.folder().to_str().unwrap())).await;
-        let error = refusal(&patient(&format!("redis://{at}?protocol={protocol}"))).await;
-        assert_eq!(advice(&error), patient(&format!("rediss://{at}?protocol={protocol}")));
+        let error = refusal(&with_long_timeouts(&format!("redis://{at}?protocol={protocol}"))).await;
+        assert_eq!(advice(&error), with_long_timeouts(&format!("rediss://{at}?protocol={protocol}")));
     }
 }
 
@@ -192,9 +198,9 @@ async fn a_port_with_tls_is_named_in_every_topology() {
         ("redis+sentinel", "rediss+sentinel", "/mymaster".into()),
         ("redis-quorum", "rediss-quorum", format!(",{at},{at}")),
     ] {
-        let error = refusal(&patient(&format!("{plain}://:{KEY}@{at}{rest}"))).await;
+        let error = refusal(&with_long_timeouts(&format!("{plain}://:{KEY}@{at}{rest}"))).await;
         assert!(error.to_string().contains("requires TLS"), "{error}");
-        assert_eq!(advice(&error), patient(&format!("{secure}://:{KEY}@{at}{rest}")));
+        assert_eq!(advice(&error), with_long_timeouts(&format!("{secure}://:{KEY}@{at}{rest}")));
     }
 }
 

@@ -21,12 +21,12 @@ use super::{
 use crate::{round_trips::round_trip_done, runtime_shut_down};
 
 /// How long a request waits for a connection that is in use after the server has refused a new one.
-const RETURN_PATIENCE: Duration = Duration::from_millis(500);
+const RETURN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a request waits for the test of an idle connection, in addition to the duration of the previous test. After
 /// that, the request opens a new connection while the test continues. This must leave time for a login within the
 /// request's timeout.
-const TEST_PATIENCE: Duration = Duration::from_millis(150);
+const TEST_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// A connection, and the token that counts it as in use.
 type InUse<C> = (<C as Connector>::Connection, TaskTrackerToken);
@@ -109,7 +109,7 @@ impl<C: Connector> Pool<C> {
             if now.saturating_since(since) < TEST_AFTER_IDLE {
                 return Some(connection);
             }
-            match timeout(self.patience(TEST_PATIENCE), self.test_in_background(connection)).await {
+            match timeout(self.scaled_timeout(TEST_TIMEOUT), self.test_in_background(connection)).await {
                 Ok(Ok(true)) => round_trip_done(),
                 Ok(_) => {}
                 Err(_) => self.close_idle_unless_answered(now),
@@ -119,7 +119,7 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Returns how long a request should wait for an open connection that may be dead.
-    fn patience(&self, least: Duration) -> Duration {
+    fn scaled_timeout(&self, least: Duration) -> Duration {
         (least + self.state.lock().round_trip).min(self.connector.timeout())
     }
 
@@ -133,7 +133,8 @@ impl<C: Connector> Pool<C> {
         if self.connector.is_refused().await {
             drop(token);
             // Share the open connections instead. Only a renewal cannot wait for long.
-            let limit = if is_renewal { self.patience(RETURN_PATIENCE) } else { self.connector.timeout() };
+            let limit =
+                if is_renewal { self.scaled_timeout(RETURN_TIMEOUT) } else { self.connector.timeout() };
             if let Some(shared) = self.share_open_connection(is_renewal, limit).await {
                 return Ok(shared);
             }
@@ -144,7 +145,7 @@ impl<C: Connector> Pool<C> {
             outcome => return Ok((outcome?, token)),
         };
         drop(token);
-        self.share_open_connection(is_renewal, self.patience(RETURN_PATIENCE)).await.ok_or(error)
+        self.share_open_connection(is_renewal, self.scaled_timeout(RETURN_TIMEOUT)).await.ok_or(error)
     }
 
     /// Waits for a connection that is in use. A request rejoins the queue, and gives up only if no connection returns

@@ -102,7 +102,7 @@ pub(crate) async fn the_permit_of_a_dead_holder_passes_on(backend: &impl Backend
 }
 
 /// Earlier releases see only the stand-in, and so does a user without permission on the table of shared claims.
-pub(crate) async fn evicting_the_stand_in_evicts_its_holders(backend: &impl Backend) {
+pub(crate) async fn evicting_the_stand_in_owner_evicts_all_shared_holders(backend: &impl Backend) {
     let (early, late) = (reader("evicted"), reader("evicted"));
     held(backend, &early).await;
     assert!(backend.evict(&early.name, STAND_IN).await.unwrap());

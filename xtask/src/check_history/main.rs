@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_times_count_and_not_the_order_of_the_lines() {
+    fn events_are_ordered_by_time_rather_than_by_line() {
         assert!(is_accepted(&[grant(2, 30), release(30, 40), grant(1, 10), release(10, 20)]));
         assert!(!is_accepted(&[grant(1, 30), release(30, 40), grant(2, 10), release(10, 20)]));
     }

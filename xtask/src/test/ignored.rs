@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_decides_what_becomes_of_an_ignored_test() {
+    fn the_reason_of_an_ignored_test_decides_whether_it_runs() {
         let output = "running 4 tests\ntest plain ... ok\ntest child ... ignored, not a test, but a process\n\
                       test a::root ... ignored, needs root\ntest other ... ignored\n";
         let reasons: Vec<_> = skipped(output).collect();

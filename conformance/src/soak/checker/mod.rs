@@ -62,7 +62,7 @@ pub(super) struct Checker {
 pub(super) struct Terms {
     pub(super) ttl: Duration,
     /// How long a free lock may stay free while somebody waits for it.
-    pub(super) patience: Duration,
+    pub(super) max_idle: Duration,
     /// Whether the clients send enough requests to slow the server down themselves.
     pub(super) floods: bool,
 }
@@ -357,19 +357,19 @@ impl Checker {
                 demand.idle += elapsed;
             }
         }
-        let Terms { patience, ttl, .. } = state.terms;
-        if state.quiet > 2 * (patience + ttl) {
+        let Terms { max_idle, ttl, .. } = state.terms;
+        if state.quiet > 2 * (max_idle + ttl) {
             self.violated(&state, "", format!("no client did anything within {:?}", state.quiet));
         }
-        if let Some((name, demand)) = state.names.iter().find(|(_, demand)| demand.idle > patience) {
-            let text = format!("{} wait for {name:?}, and nobody got it within {patience:?}", demand.waiting);
+        if let Some((name, demand)) = state.names.iter().find(|(_, demand)| demand.idle > max_idle) {
+            let text = format!("{} wait for {name:?}, and nobody got it within {max_idle:?}", demand.waiting);
             self.violated(&state, &name.clone(), text);
         }
         if let Some(waited) = state.recipes.waited.as_mut().filter(|_| !slow && !busy) {
             *waited += elapsed;
             // Allow for two waits, because a job may have to wait for its own lock, and then for the lock of the job
             // list.
-            let limit = 2 * (patience + ttl);
+            let limit = 2 * (max_idle + ttl);
             if *waited > limit
                 && let Some(Violation { name, text }) = state.awaited()
             {

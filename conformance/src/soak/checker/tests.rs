@@ -22,7 +22,7 @@ impl Judged {
 
     fn writing(file: HistoryFile) -> Self {
         let checker = Checker::new(
-            Terms { ttl: TTL, patience: TIMEOUT, floods: false },
+            Terms { ttl: TTL, max_idle: TIMEOUT, floods: false },
             Probe::default(),
             Machine::default(),
             file,
@@ -176,7 +176,7 @@ fn a_lock_is_renewed_soon_after_an_outage() {
 fn a_flooded_server_is_no_excuse() {
     for floods in [false, true] {
         let game = Judged::new();
-        game.checker.begin(Terms { ttl: TTL, patience: TIMEOUT, floods }, 0, 7);
+        game.checker.begin(Terms { ttl: TTL, max_idle: TIMEOUT, floods }, 0, 7);
         game.checker.probe.answers(game.moment(4), game.moment(8));
         game.holds(1, "a", 1, 0);
         game.still_holds(1, 0, 9);

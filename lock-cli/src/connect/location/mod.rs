@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn possible_passwords_are_secrets_and_sql_users_and_other_options_are_not() {
+    fn only_possible_passwords_count_as_secrets() {
         for open in [
             "redis://h:1/2?ttl=10s&prefix=a%40b",
             "file:///var/lib/locks",

@@ -39,10 +39,10 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
         _ = timeout(limit, is_waiting) => {}
     }
 
-    let patience = PROMPT + 10 * request;
-    let (released, woken) = tokio::join!(holder.release(), timeout(patience, waiter));
+    let time_limit = PROMPT + 10 * request;
+    let (released, woken) = tokio::join!(holder.release(), timeout(time_limit, waiter));
     released?;
-    let finding = woken.is_err().then(|| late(patience));
+    let finding = woken.is_err().then(|| late(time_limit));
     let next = match woken {
         Ok(next) => Some(next?),
         Err(_) => timeout(limit, poll(&lock)).await.ok().transpose()?,
@@ -77,9 +77,9 @@ pub(super) fn timed_out() -> Finding {
     )
 }
 
-fn late(patience: Duration) -> Finding {
+fn late(time_limit: Duration) -> Finding {
     Finding::risk(
-        format!("a waiting client did not notice within {patience:.0?} that its lock was released"),
+        format!("a waiting client did not notice within {time_limit:.0?} that its lock was released"),
         "connect to the server itself, because a proxy or a pooler can lose notifications",
     )
 }

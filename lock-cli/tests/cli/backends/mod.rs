@@ -12,7 +12,7 @@ use lock_conformance::{
 
 use crate::{
     check::{check, steps},
-    support::{Place, Process, polylock, run_at, text, until},
+    support::{Process, TestDir, polylock, run_at, text, until},
 };
 
 /// Defines a module of tests for one server. A slot must be long enough for a lease to end and the next machine to do
@@ -24,7 +24,7 @@ macro_rules! on {
 
             #[test]
             #[ignore = "needs a server: run `cargo xtask test`"]
-            fn a_run_is_as_on_a_directory() {
+            fn run_behaves_as_on_the_file_backend() {
                 runs_as_on_a_directory(&$start.unwrap());
             }
 
@@ -124,10 +124,10 @@ fn the_configured_etcd_is_checked() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn an_etcd_prefix_with_a_trailing_slash_is_warned_of() {
-    let (place, server) = (Place::new(), Etcd::start().unwrap());
+    let (dir, server) = (TestDir::new(), Etcd::start().unwrap());
     let errors = |prefix: &str| {
         let url = format!("{}/{prefix}?connect_timeout=30s", server.url(None));
-        let output = run_at(&url, &place.path(""), &["n", "--", "true"]).output().unwrap();
+        let output = run_at(&url, &dir.path(""), &["n", "--", "true"]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         text(&output.stderr).to_owned()
     };
@@ -144,20 +144,19 @@ fn passes_ten_checks(url: &str) {
 
 /// Checks that a run excludes a second run, passes on its exit code, gets growing tokens, and has a key to show.
 fn runs_as_on_a_directory(server: &dyn Server) {
-    let (place, url) = (Place::new(), server.url(None));
-    let run = |arguments: &[&str]| {
-        run_at(&url, place.path("").as_path(), &[&["n", "--ttl=4s"], arguments].concat())
-    };
+    let (dir, url) = (TestDir::new(), server.url(None));
+    let run =
+        |arguments: &[&str]| run_at(&url, dir.path("").as_path(), &[&["n", "--ttl=4s"], arguments].concat());
     let script = "echo $POLYLOCK_FENCING_TOKEN > first; while ! [ -e enough ]; do sleep 0.01; done; exit 3";
     let mut holder = Process::start(&mut run(&["--", "sh", "-c", script]));
-    until("the lock is held", || !place.read("first").is_empty());
+    until("the lock is held", || !dir.read("first").is_empty());
     assert_eq!(run(&["--no-wait", "--", "true"]).status().unwrap().code(), Some(75));
 
     let mut next =
         Process::start(&mut run(&["--wait", "--", "sh", "-c", "echo $POLYLOCK_FENCING_TOKEN > second"]));
-    std::fs::write(place.path("enough"), "").unwrap();
+    std::fs::write(dir.path("enough"), "").unwrap();
     assert_eq!((holder.code(), next.code()), (Some(3), Some(0)), "{}{}", holder.errors(), next.errors());
-    let token = |file: &str| place.read(file).trim().parse::<u64>().unwrap();
+    let token = |file: &str| dir.read(file).trim().parse::<u64>().unwrap();
     assert!(token("first") < token("second"));
 
     let key = polylock().args(["key", "n", "--url", &url]).output().unwrap();

@@ -9,25 +9,25 @@ use std::{
 use lock_conformance::{Server, servers::Minio};
 use serde_json::json;
 
-use crate::support::{Place, hold_at, polylock, run_at, text};
+use crate::support::{TestDir, hold_at, polylock, run_at, text};
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn a_run_is_as_on_a_directory() {
+fn run_behaves_as_on_the_file_backend() {
     super::runs_as_on_a_directory(&Minio::start().unwrap());
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_variables_of_aws_reach_the_same_jobs_as_a_url_with_keys() {
-    let (place, server) = (Place::new(), Minio::start().unwrap());
-    let job = |url: &str| run_at(url, &place.path(""), &["n", "--once", "v1", "--", "echo", "ran"]);
-    let patience = "connect_timeout=30s&request_timeout=30s&ttl=5m";
+    let (dir, server) = (TestDir::new(), Minio::start().unwrap());
+    let job = |url: &str| run_at(url, &dir.path(""), &["n", "--once", "v1", "--", "echo", "ran"]);
+    let long_timeouts = "connect_timeout=30s&request_timeout=30s&ttl=5m";
 
-    let mut first = job(&format!("s3://{}/suite?{patience}", Minio::BUCKET));
+    let mut first = job(&format!("s3://{}/suite?{long_timeouts}", Minio::BUCKET));
     first.env("AWS_ACCESS_KEY_ID", Minio::ACCESS_KEY).env("AWS_SECRET_ACCESS_KEY", Minio::SECRET_KEY);
     first.env("AWS_ENDPOINT_URL_S3", server.endpoint()).env_remove("AWS_SESSION_TOKEN");
-    let second = job(&format!("{}&{patience}", server.url(None)));
+    let second = job(&format!("{}&{long_timeouts}", server.url(None)));
     for (mut run, said) in [(first, "ran\n"), (second, "")] {
         let output = run.output().unwrap();
         assert!(output.status.success() && text(&output.stdout) == said, "{output:?}");
@@ -37,13 +37,14 @@ fn the_variables_of_aws_reach_the_same_jobs_as_a_url_with_keys() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn no_variable_of_aws_moves_the_locks_of_a_url_in_silence() {
-    let (place, server) = (Place::new(), Minio::start().unwrap());
-    let patience = "connect_timeout=30s&request_timeout=30s&ttl=5m";
+    let (dir, server) = (TestDir::new(), Minio::start().unwrap());
+    let long_timeouts = "connect_timeout=30s&request_timeout=30s&ttl=5m";
     // Without the bucket in the path, the prefix is mistaken for the bucket.
-    let url = format!("{}&{patience}", server.url(None).replace("/suite", &format!("/{}", Minio::BUCKET)));
-    let _holder = hold_at(&url, &place, "n");
+    let url =
+        format!("{}&{long_timeouts}", server.url(None).replace("/suite", &format!("/{}", Minio::BUCKET)));
+    let _holder = hold_at(&url, &dir, "n");
     let second = |url: &str| {
-        let mut run = run_at(url, &place.path(""), &["n", "-n", "--", "echo", "ran"]);
+        let mut run = run_at(url, &dir.path(""), &["n", "-n", "--", "echo", "ran"]);
         run.env("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true").output().unwrap()
     };
     let refused = second(&url);
@@ -62,9 +63,9 @@ fn no_variable_of_aws_moves_the_locks_of_a_url_in_silence() {
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_lock_is_kept_with_valid_keys_while_the_service_that_issues_them_is_down() {
     for hangs in [false, true] {
-        let (place, server, service) =
-            (Place::new(), Minio::start().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-        let (address, started) = (service.local_addr().unwrap(), place.path("started"));
+        let (dir, server, service) =
+            (TestDir::new(), Minio::start().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let (address, started) = (service.local_addr().unwrap(), dir.path("started"));
         let expiry = humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(240));
         let (id, secret) = (Minio::ACCESS_KEY, Minio::SECRET_KEY);
         let keys = json!({ "AccessKeyId": id, "SecretAccessKey": secret, "Token": "", "Expiration": expiry.to_string() });
@@ -79,11 +80,11 @@ fn a_lock_is_kept_with_valid_keys_while_the_service_that_issues_them_is_down() {
                 }
             }
         });
-        fs::write(place.path("token"), "dummy").unwrap();
+        fs::write(dir.path("token"), "dummy").unwrap();
         let url = format!("s3://{}?endpoint={}&connect_timeout=30s&ttl=9s", Minio::BUCKET, server.endpoint());
-        let mut run = run_at(&url, &place.path(""), &["n", "--", "sh", "-c", "touch started; sleep 10"]);
+        let mut run = run_at(&url, &dir.path(""), &["n", "--", "sh", "-c", "touch started; sleep 10"]);
         run.env("AWS_CONTAINER_CREDENTIALS_FULL_URI", format!("http://{address}/keys"));
-        let output = run.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", place.path("token")).output().unwrap();
+        let output = run.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", dir.path("token")).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 }

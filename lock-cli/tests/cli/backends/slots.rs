@@ -10,7 +10,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{Place, children, polylock, runs};
+use crate::support::{TestDir, children, polylock, runs};
 
 const MACHINES: u64 = 3;
 
@@ -45,12 +45,12 @@ fn descendants(pid: Pid) -> Vec<Pid> {
 /// is interrupted.
 pub(crate) fn once_per_slot(url: &str, period: Duration) {
     let count = env::var("POLYLOCK_SLOTS").map_or(3, |count| count.parse().unwrap());
-    let place = Place::new();
+    let dir = TestDir::new();
     // Begin with a slot that is at least one period away.
     let first = seconds_since_1970() / period.as_secs() + 2;
     let machines: Vec<_> = (0..MACHINES)
         .map(|machine| {
-            let (url, folder) = (url.to_owned(), place.path(""));
+            let (url, folder) = (url.to_owned(), dir.path(""));
             thread::spawn(move || {
                 let mut interrupted = BTreeSet::new();
                 let mut jobs = Vec::new();
@@ -82,7 +82,7 @@ pub(crate) fn once_per_slot(url: &str, period: Duration) {
         .collect();
     let interrupted: BTreeSet<_> = machines.into_iter().flat_map(|machine| machine.join().unwrap()).collect();
 
-    let (log, errors) = (place.read("log"), place.read("errors"));
+    let (log, errors) = (dir.read("log"), dir.read("errors"));
     assert!(!log.contains("overlap"), "two at work:\n{log}");
     let mut done = BTreeMap::<u64, Vec<String>>::new();
     for line in log.lines() {

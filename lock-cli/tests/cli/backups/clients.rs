@@ -15,7 +15,7 @@ use tokio::{runtime::Runtime, time::sleep};
 
 use crate::{
     check::check,
-    support::{Place, Process, run_at, until},
+    support::{Process, TestDir, run_at, until},
 };
 
 const OPTIONS: &str = "ttl=6s&grace=1s&request_timeout=5s&connect_timeout=30s";
@@ -26,7 +26,7 @@ pub(super) struct Clients {
     _contenders: Runtime,
     replicas: [Process; 2],
     counts: Arc<Counts>,
-    place: Place,
+    dir: TestDir,
     url: String,
 }
 
@@ -41,14 +41,14 @@ struct Counts {
 impl Clients {
     pub(super) fn start(url: String) -> Self {
         let tuned = format!("{url}{}{OPTIONS}", if url.contains('?') { '&' } else { '?' });
-        let (runtime, counts, place) = (Runtime::new().unwrap(), Arc::<Counts>::default(), Place::new());
+        let (runtime, counts, dir) = (Runtime::new().unwrap(), Arc::<Counts>::default(), TestDir::new());
         for number in 0..counts.grants.len() {
             let lock = runtime.block_on(polylock::connect(&tuned)).unwrap().lock("import").unwrap();
             runtime.spawn(contend(lock, counts.clone(), number));
         }
         let job = ["report", "--once-per=1s", "--repeat", "--", "sh", "-c", "echo $POLYLOCK_SLOT >> runs"];
-        let replicas = [(); 2].map(|()| Process::start(&mut run_at(&tuned, &place.path(""), &job)));
-        Self { _contenders: runtime, replicas, counts, place, url }
+        let replicas = [(); 2].map(|()| Process::start(&mut run_at(&tuned, &dir.path(""), &job)));
+        Self { _contenders: runtime, replicas, counts, dir, url }
     }
 
     /// Takes three backups. None of them may cause a second holder or a second run.
@@ -87,7 +87,7 @@ impl Clients {
     }
 
     fn runs(&self) -> Vec<String> {
-        self.place.read("runs").lines().map(Into::into).collect()
+        self.dir.read("runs").lines().map(Into::into).collect()
     }
 }
 

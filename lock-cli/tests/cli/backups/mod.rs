@@ -14,7 +14,7 @@ use lock_conformance::{
 };
 
 use self::clients::Clients;
-use crate::support::{Place, text};
+use crate::support::{TestDir, text};
 
 fn run(command: &mut Command) {
     let output = command.output().unwrap();
@@ -34,11 +34,11 @@ mod full {
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn postgres() {
-        let (server, place) = (Postgres::start(&[]).unwrap(), Place::new());
+        let (server, dir) = (Postgres::start(&[]).unwrap(), TestDir::new());
         let programs = server.sql("SELECT setting FROM pg_config WHERE name = 'BINDIR'").unwrap();
         let tool = |name: &str| {
             let mut command = Command::new(Path::new(programs.trim()).join(name));
-            command.current_dir(place.path("")).args(["--username=postgres", "--dbname=locks", "--host"]);
+            command.current_dir(dir.path("")).args(["--username=postgres", "--dbname=locks", "--host"]);
             command.arg(server.socket_folder()).arg(format!("--port={}", server.address().port()));
             command
         };
@@ -50,8 +50,8 @@ mod full {
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn mysql() {
-        let (server, place) = (Mysql::mariadb(&[]).unwrap(), Place::new());
-        let (socket, dump) = (server.sql("SELECT @@socket").unwrap(), place.path("dump"));
+        let (server, dir) = (Mysql::mariadb(&[]).unwrap(), TestDir::new());
+        let (socket, dump) = (server.sql("SELECT @@socket").unwrap(), dir.path("dump"));
         let mut clients = Clients::start(server.url(None));
         clients.during_backup(|| {
             let mut command = Command::new("mariadb-dump");
@@ -71,9 +71,9 @@ mod full {
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn redis() {
-        let (data, place) = (Place::new(), Place::new());
+        let (data, dir) = (TestDir::new(), TestDir::new());
         let server = Redis::start(&["--dir", data.path("").to_str().unwrap()]).unwrap();
-        let (port, dump) = (server.address().port().to_string(), place.path("dump"));
+        let (port, dump) = (server.address().port().to_string(), dir.path("dump"));
         let mut clients = Clients::start(server.url(None));
         clients.during_backup(|| {
             run(Command::new("redis-cli").args(["-h", "127.0.0.1", "-p", &port, "--rdb"]).arg(&dump))
@@ -85,8 +85,8 @@ mod full {
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
     fn etcd() {
-        let (server, place) = (Etcd::start().unwrap(), Place::new());
-        let snapshot = place.path("snapshot");
+        let (server, dir) = (Etcd::start().unwrap(), TestDir::new());
+        let snapshot = dir.path("snapshot");
         let mut clients = Clients::start(server.url(None));
         clients.during_backup(|| run(server.etcdctl().args(["snapshot", "save"]).arg(&snapshot)));
         clients.during_restore(|| {

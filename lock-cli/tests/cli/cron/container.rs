@@ -10,12 +10,12 @@ use lock_conformance::ServerAction;
 use super::*;
 
 /// Starts a replica without a terminal, whose job runs until the file `enough` appears.
-fn slow_replica(flags: &[&str]) -> (Place, Process) {
-    let place = Place::new();
+fn slow_replica(flags: &[&str]) -> (TestDir, Process) {
+    let dir = TestDir::new();
     let crontab = "# name: n\n* * * * * * echo began; until [ -e enough ]; do sleep 0.1; done";
-    fs::write(place.path("crontab"), crontab).unwrap();
-    let replica = start(cron_under(&["setsid"], &place.url(), &place).args(flags), &place);
-    (place, replica)
+    fs::write(dir.path("crontab"), crontab).unwrap();
+    let replica = start(cron_under(&["setsid"], &dir.url(), &dir).args(flags), &dir);
+    (dir, replica)
 }
 
 #[test]
@@ -26,55 +26,55 @@ fn the_stop_signals_of_base_images_drain() {
         (Signal::WINCH, 0, slow_replica(&["--stop-signal=WINCH"])),
         (Signal::USR1, 0, slow_replica(&["--stop-signal=SIGUSR1"])),
     ];
-    for (signal, code, (place, mut replica)) in cases {
-        wait_for(&place, "out", "began");
+    for (signal, code, (dir, mut replica)) in cases {
+        wait_for(&dir, "out", "began");
         replica.signal(signal);
-        wait_for(&place, "err", "is still running");
+        wait_for(&dir, "err", "is still running");
         replica.signal(signal);
-        fs::write(place.path("enough"), "").unwrap();
+        fs::write(dir.path("enough"), "").unwrap();
         assert_eq!(replica.code(), Some(code));
-        assert_eq!(runs(&place.url(), "n")[0]["result"], "done", "{signal:?}");
+        assert_eq!(runs(&dir.url(), "n")[0]["result"], "done", "{signal:?}");
     }
 }
 
 /// `docker run` forwards WINCH to a container without a terminal whenever the user resizes the window.
 #[test]
 fn winch_and_usr1_do_not_stop_a_replica_by_default() {
-    let (place, mut replica) = slow_replica(&[]);
-    wait_for(&place, "out", "began");
+    let (dir, mut replica) = slow_replica(&[]);
+    wait_for(&dir, "out", "began");
     replica.signal(Signal::WINCH);
     replica.signal(Signal::USR1);
-    fs::write(place.path("enough"), "").unwrap();
+    fs::write(dir.path("enough"), "").unwrap();
     until("later runs begin", || {
         assert!(replica.is_running());
-        place.read("out").matches("began").count() >= 3
+        dir.read("out").matches("began").count() >= 3
     });
 }
 
 #[test]
 fn a_signal_that_cannot_reload_the_file_is_explained() {
-    let (place, replica) = slow_replica(&[]);
-    wait_for(&place, "out", "began");
+    let (dir, replica) = slow_replica(&[]);
+    wait_for(&dir, "out", "began");
     replica.signal(Signal::USR2);
-    wait_for(&place, "err", "USR2 is ignored; HUP reloads");
+    wait_for(&dir, "err", "USR2 is ignored; HUP reloads");
     replica.signal(Signal::TERM);
-    wait_for(&place, "err", "is still running");
+    wait_for(&dir, "err", "is still running");
     replica.signal(Signal::HUP);
-    wait_for(&place, "err", "HUP is ignored, because polylock is stopping");
-    assert!(!place.read("err").contains("nohup"));
-    let _other = start(&mut cron_under(&["nohup"], &place.url(), &place), &place);
-    wait_for(&place, "err", "HUP cannot reload the crontab");
+    wait_for(&dir, "err", "HUP is ignored, because polylock is stopping");
+    assert!(!dir.read("err").contains("nohup"));
+    let _other = start(&mut cron_under(&["nohup"], &dir.url(), &dir), &dir);
+    wait_for(&dir, "err", "HUP cannot reload the crontab");
 }
 
 #[test]
 fn raw_lines_stay_whole_if_both_streams_share_a_pipe() {
-    let (place, line) = (Place::new(), format!("{{{}}}", "x".repeat(100_000)));
-    fs::write(place.path("lines"), format!("{line}\n").repeat(20)).unwrap();
-    fs::write(place.path("crontab"), "* * * * * * cat lines & cat lines >&2; sleep 600").unwrap();
+    let (dir, line) = (TestDir::new(), format!("{{{}}}", "x".repeat(100_000)));
+    fs::write(dir.path("lines"), format!("{line}\n").repeat(20)).unwrap();
+    fs::write(dir.path("crontab"), "* * * * * * cat lines & cat lines >&2; sleep 600").unwrap();
     let (output, both) = std::io::pipe().unwrap();
     let flags = ["--raw-output", "--dialect=cron"];
     let _replica =
-        Process::at(cron(&place.url(), &place).args(flags).stdout(both.try_clone().unwrap()).stderr(both));
+        Process::at(cron(&dir.url(), &dir).args(flags).stdout(both.try_clone().unwrap()).stderr(both));
     // Small reads keep the pipe full.
     let lines = BufReader::with_capacity(64, output).lines().map(Result::unwrap);
     // Count only the jobs' lines, because polylock adds warnings of its own on a slow machine.
@@ -84,41 +84,41 @@ fn raw_lines_stay_whole_if_both_streams_share_a_pipe() {
 
 #[test]
 fn int_interrupts_the_jobs_by_default() {
-    let (place, mut replica) = slow_replica(&[]);
-    wait_for(&place, "out", "began");
+    let (dir, mut replica) = slow_replica(&[]);
+    wait_for(&dir, "out", "began");
     replica.signal(Signal::INT);
     assert_eq!(replica.code(), Some(130));
-    assert_eq!(runs(&place.url(), "n")[0]["result"], "interrupted");
+    assert_eq!(runs(&dir.url(), "n")[0]["result"], "interrupted");
 }
 
 #[test]
 fn int_after_term_interrupts_the_jobs_even_if_it_is_the_stop_signal() {
-    let (place, mut replica) = slow_replica(&["--stop-signal=INT"]);
-    wait_for(&place, "out", "began");
+    let (dir, mut replica) = slow_replica(&["--stop-signal=INT"]);
+    wait_for(&dir, "out", "began");
     replica.signal(Signal::TERM);
-    wait_for(&place, "err", "is still running");
+    wait_for(&dir, "err", "is still running");
     replica.signal(Signal::INT);
     assert_eq!(replica.code(), Some(0));
-    assert_eq!(runs(&place.url(), "n")[0]["result"], "interrupted");
+    assert_eq!(runs(&dir.url(), "n")[0]["result"], "interrupted");
 }
 
 #[test]
 fn raw_output_keeps_even_very_long_lines() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let crontab = r"* * * * * * mkdir first 2>/dev/null || exit 0; printf '{%01100000d}\n' 0; echo '{}' >&2";
-    let _replica = serve(&place, crontab, &["--raw-output", "--literal-percent"]);
-    wait_for(&place, "out", "}\n");
-    assert!(place.read("out") == format!("{{{}}}\n", "0".repeat(1_100_000)));
-    until("the error is copied", || place.read("err").lines().any(|line| line == "{}"));
+    let _replica = serve(&dir, crontab, &["--raw-output", "--literal-percent"]);
+    wait_for(&dir, "out", "}\n");
+    assert!(dir.read("out") == format!("{{{}}}\n", "0".repeat(1_100_000)));
+    until("the error is copied", || dir.read("err").lines().any(|line| line == "{}"));
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_probe_outlives_the_server_and_the_metrics_do_not() {
-    let (redis, place) = (Redis::start(), Place::new());
-    fs::write(place.path("crontab"), "# name: n\n@yearly true").unwrap();
-    let _replica = start(cron(&redis.url(), &place).arg("--listen=127.0.0.1:0"), &place);
-    let address = http::address(&place);
+    let (redis, dir) = (Redis::start(), TestDir::new());
+    fs::write(dir.path("crontab"), "# name: n\n@yearly true").unwrap();
+    let _replica = start(cron(&redis.url(), &dir).arg("--listen=127.0.0.1:0"), &dir);
+    let address = http::address(&dir);
     let ask = |request: &str| {
         let (mut connection, mut answer) = (TcpStream::connect(&address).unwrap(), String::new());
         connection.write_all(format!("{request} HTTP/1.1\r\nHost: replica\r\n\r\n").as_bytes()).unwrap();
@@ -129,7 +129,7 @@ fn the_probe_outlives_the_server_and_the_metrics_do_not() {
     let _silent_client = TcpStream::connect(&address).unwrap();
     until("the job has metrics", || ask("GET /metrics").contains("\npolylock_job_paused{name=\"n\"} 0\n"));
     assert_eq!(["GET /healthz", "GET /", "POST /metrics"].map(status), ["200", "404", "405"]);
-    let second = cron(&redis.url(), &place).args(["--listen", &address]).output().unwrap();
+    let second = cron(&redis.url(), &dir).args(["--listen", &address]).output().unwrap();
     assert!(code(&second) == 64 && text(&second.stderr).contains("cannot listen on"), "{second:?}");
     redis.act(ServerAction::Kill);
     until("the metrics fail", || status("GET /metrics") == "503");
@@ -144,7 +144,7 @@ mod full {
     #[test]
     #[ignore = "needs root and namespaces"]
     fn commands_and_their_input_are_the_same_as_under_the_crond_of_busybox() {
-        let place = Place::new();
+        let dir = TestDir::new();
         let commands = [
             r#"date +%F "5\%" 'a  b'"#,
             "cat%one%two",
@@ -154,24 +154,23 @@ mod full {
             "g\\\\\nh\n# comment \\\n* * * * * swallowed",
             "A=b ä $HOME `i` \\n",
         ];
-        fs::create_dir(place.path("tabs")).unwrap();
+        fs::create_dir(dir.path("tabs")).unwrap();
         for (file, shell) in [("crontab", "ours"), ("tabs/root", "theirs")] {
-            let (shell, lines) =
-                (place.path(shell), commands.map(|command| format!("* * * * *\t{command}\n")));
+            let (shell, lines) = (dir.path(shell), commands.map(|command| format!("* * * * *\t{command}\n")));
             fs::write(&shell, "#!/bin/sh\nprintf '[%s] [%s]\\n' \"$2\" \"$(cat)\" >> $0.log\n").unwrap();
             fs::set_permissions(&shell, fs::Permissions::from_mode(0o755)).unwrap();
-            fs::write(place.path(file), format!("SHELL={}\n{}", shell.display(), lines.concat())).unwrap();
+            fs::write(dir.path(file), format!("SHELL={}\n{}", shell.display(), lines.concat())).unwrap();
         }
         // Mount a private `/run`, because crond would overwrite the pid file of this machine's cron.
         let script = "mount -t tmpfs none /run && exec busybox crond -f -L /dev/null -c $0";
         let mut crond = Command::new("unshare");
-        crond.args(["--mount", "sh", "-c", script]).arg(place.path("tabs"));
+        crond.args(["--mount", "sh", "-c", script]).arg(dir.path("tabs"));
         let mut crond = Process::start(crond.stdin(std::process::Stdio::null()));
-        let _replica = start(cron(&place.url(), &place).arg("--dialect=busybox"), &place);
+        let _replica = start(cron(&dir.url(), &dir).arg("--dialect=busybox"), &dir);
         // Wait for a minute, because crond starts no job before the next minute begins.
         thread::sleep(Duration::from_secs(61));
         assert!(crond.is_running(), "only the package busybox-static has crond: {}", crond.errors());
-        let seen = |log| place.read(log).lines().map(String::from).collect::<std::collections::BTreeSet<_>>();
+        let seen = |log| dir.read(log).lines().map(String::from).collect::<std::collections::BTreeSet<_>>();
         until("both have run all lines", || {
             seen("ours.log").len().min(seen("theirs.log").len()) >= commands.len()
         });

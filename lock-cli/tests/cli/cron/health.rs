@@ -9,29 +9,28 @@ use super::*;
 
 const FLAGS: [&str; 2] = ["--listen=127.0.0.1:0", "--ttl=1s"];
 
-fn status(place: &Place, path: &str) -> u16 {
-    http::get(&http::address(place), path).unwrap().0
+fn status(dir: &TestDir, path: &str) -> u16 {
+    http::get(&http::address(dir), path).unwrap().0
 }
 
 /// Starts a replica with its URL in the environment, and also in the file `url`.
-fn connected(url: &str, flags: &[&str]) -> (Place, Process) {
-    let place = Place::new();
-    fs::write(place.path("url"), url).unwrap();
+fn connected(url: &str, flags: &[&str]) -> (TestDir, Process) {
+    let dir = TestDir::new();
+    fs::write(dir.path("url"), url).unwrap();
     // Put the directory into the command, so that each replica's job has a different name.
-    fs::write(place.path("crontab"), format!("* * * * * * echo ran in {}", place.path("").display()))
-        .unwrap();
-    let replica = start(cron(url, &place).args(FLAGS).args(flags), &place);
-    wait_for(&place, "out", "ran");
-    (place, replica)
+    fs::write(dir.path("crontab"), format!("* * * * * * echo ran in {}", dir.path("").display())).unwrap();
+    let replica = start(cron(url, &dir).args(FLAGS).args(flags), &dir);
+    wait_for(&dir, "out", "ran");
+    (dir, replica)
 }
 
 #[test]
 fn the_probe_does_not_wait_until_idle_clients_time_out() {
-    let place = Place::new();
-    let _replica = serve(&place, "@yearly true", &FLAGS);
-    let address = http::address(&place);
+    let dir = TestDir::new();
+    let _replica = serve(&dir, "@yearly true", &FLAGS);
+    let address = http::address(&dir);
     let idle = [(); 100].map(|()| TcpStream::connect(&address).unwrap());
-    assert_eq!(status(&place, "/healthz"), 200);
+    assert_eq!(status(&dir, "/healthz"), 200);
     let is_open = |mut connection: &TcpStream| {
         connection.set_nonblocking(true).unwrap();
         connection.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
@@ -71,7 +70,7 @@ fn a_new_password_needs_a_restart_only_if_the_old_one_is_in_the_environment() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a server: run `cargo xtask test`"]
 async fn a_server_that_is_too_slow_for_the_ttl_does_not_fail_the_probe() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let relay = Relay::through(redis.url().replace("redis://", ""), |mut client, mut server| async move {
         let mut request = Vec::with_capacity(65536);
         while client.read_buf(&mut request).await? > 0 {
@@ -83,9 +82,9 @@ async fn a_server_that_is_too_slow_for_the_ttl_does_not_fail_the_probe() {
         Ok(())
     });
     let relay = relay.await;
-    fs::write(place.path("crontab"), "@yearly true").unwrap();
-    let _replica = start(cron(&format!("redis://{}", relay.address), &place).args(FLAGS).arg("-v"), &place);
+    fs::write(dir.path("crontab"), "@yearly true").unwrap();
+    let _replica = start(cron(&format!("redis://{}", relay.address), &dir).args(FLAGS).arg("-v"), &dir);
     // The replica logs this at startup, and then at the start of each check in which its request has failed.
-    until("three checks have ended", || place.read("err").matches("using the locks of").count() >= 5);
-    assert_eq!(status(&place, "/healthz"), 200, "{}", place.read("err"));
+    until("three checks have ended", || dir.read("err").matches("using the locks of").count() >= 5);
+    assert_eq!(status(&dir, "/healthz"), 200, "{}", dir.read("err"));
 }

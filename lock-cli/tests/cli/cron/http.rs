@@ -5,12 +5,12 @@ use std::{
     net::TcpStream,
 };
 
-use crate::support::{Place, TIMEOUT, eventually};
+use crate::support::{TIMEOUT, TestDir, eventually};
 
-/// Waits until the replica that logs to this place listens, and returns its address.
-pub(super) fn address(place: &Place) -> String {
+/// Waits until the replica that logs to this directory listens, and returns its address.
+pub(super) fn address(dir: &TestDir) -> String {
     eventually("it listens", || {
-        Some(place.read("err").split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
+        Some(dir.read("err").split_once("listening on ")?.1.split_once('\n')?.0.to_owned())
     })
 }
 

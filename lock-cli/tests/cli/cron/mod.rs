@@ -23,51 +23,51 @@ use rustix::process::Signal;
 
 use crate::{
     jobs::runs,
-    support::{Place, Process, Redis, code, polylock, text, until},
+    support::{Process, Redis, TestDir, code, polylock, text, until},
 };
 
-fn cron(url: &str, place: &Place) -> Command {
+fn cron(url: &str, dir: &TestDir) -> Command {
     let mut command = polylock();
-    command.args(["cron", "crontab"]).env("POLYLOCK_URL", url).current_dir(place.path(""));
+    command.args(["cron", "crontab"]).env("POLYLOCK_URL", url).current_dir(dir.path(""));
     command
 }
 
 /// Starts a replica whose output goes to the files `out` and `err`.
-fn replica(url: &str, place: &Place) -> Process {
-    start(&mut cron(url, place), place)
+fn replica(url: &str, dir: &TestDir) -> Process {
+    start(&mut cron(url, dir), dir)
 }
 
-fn start(command: &mut Command, place: &Place) -> Process {
-    let file = |name| File::options().create(true).append(true).open(place.path(name)).unwrap();
+fn start(command: &mut Command, dir: &TestDir) -> Process {
+    let file = |name| File::options().create(true).append(true).open(dir.path(name)).unwrap();
     Process::at(command.stdout(file("out")).stderr(file("err")))
 }
 
-/// Writes the crontab, and starts a replica with these flags on the locks of the place.
-fn serve(place: &Place, crontab: &str, flags: &[&str]) -> Process {
-    fs::write(place.path("crontab"), crontab).unwrap();
-    start(cron(&place.url(), place).args(flags), place)
+/// Writes the crontab, and starts a replica with these flags on the locks of the directory.
+fn serve(dir: &TestDir, crontab: &str, flags: &[&str]) -> Process {
+    fs::write(dir.path("crontab"), crontab).unwrap();
+    start(cron(&dir.url(), dir).args(flags), dir)
 }
 
 /// Like [`cron`], but started by a program such as `setsid`.
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
-fn cron_under(wrapper: &[&str], url: &str, place: &Place) -> Command {
+fn cron_under(wrapper: &[&str], url: &str, dir: &TestDir) -> Command {
     let mut command = Command::new(wrapper[0]);
     command.args(&wrapper[1..]).args([env!("CARGO_BIN_EXE_polylock"), "cron", "crontab"]);
-    command.env("POLYLOCK_URL", url).current_dir(place.path(""));
+    command.env("POLYLOCK_URL", url).current_dir(dir.path(""));
     command
 }
 
-fn wait_for(place: &Place, file: &str, what: &str) {
-    until(what, || place.read(file).contains(what));
+fn wait_for(dir: &TestDir, file: &str, what: &str) {
+    until(what, || dir.read(file).contains(what));
 }
 
 #[test]
 fn check_shows_what_will_happen_and_runs_nothing() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let crontab =
         "@daily root tee  ran%a%b\n# polylock: --attempts 3 --retry-after 1m\n@daily root /no/program";
-    fs::write(place.path("crontab"), format!("HOME={}\n{crontab}", place.path("").display())).unwrap();
-    let output = cron("", &place).arg("--check").output().unwrap();
+    fs::write(dir.path("crontab"), format!("HOME={}\n{crontab}", dir.path("").display())).unwrap();
+    let output = cron("", &dir).arg("--check").output().unwrap();
     for shown in [
         "  command: tee  ran\n  input: \"a\\nb\\n\"\n  shell: /bin/sh\n  user: root\n",
         "  retries: one on each other or restarted replica",
@@ -76,27 +76,27 @@ fn check_shows_what_will_happen_and_runs_nothing() {
         assert!(text(&output.stdout).contains(shown), "{shown}: {output:?}");
     }
     assert!(text(&output.stderr).contains("line 4: the program /no/program does not exist"), "{output:?}");
-    assert_eq!((code(&output), place.path("ran").exists()), (0, false));
+    assert_eq!((code(&output), dir.path("ran").exists()), (0, false));
 }
 
 #[test]
 fn a_reload_that_drops_a_name_says_how_to_retire_it() {
-    let place = Place::new();
-    let mut replica = serve(&place, "# name: old\n* * * * * * echo ran\n# name: kept\n@yearly true", &[]);
-    wait_for(&place, "out", "ran");
-    fs::write(place.path("crontab"), "# name: kept\n@yearly echo edited").unwrap();
+    let dir = TestDir::new();
+    let mut replica = serve(&dir, "# name: old\n* * * * * * echo ran\n# name: kept\n@yearly true", &[]);
+    wait_for(&dir, "out", "ran");
+    fs::write(dir.path("crontab"), "# name: kept\n@yearly echo edited").unwrap();
     replica.signal(Signal::HUP);
-    wait_for(&place, "err", "`polylock forget 'old'`");
+    wait_for(&dir, "err", "`polylock forget 'old'`");
     replica.signal(Signal::TERM);
-    assert_eq!((replica.code(), place.read("err").matches("forget").count()), (Some(0), 1));
+    assert_eq!((replica.code(), dir.read("err").matches("forget").count()), (Some(0), 1));
 }
 
 #[test]
 fn check_reads_a_file_however_it_was_saved_and_needs_no_server() {
-    let place = Place::new();
+    let dir = TestDir::new();
     let check = |bytes: &[u8]| {
-        fs::write(place.path("crontab"), bytes).unwrap();
-        let output = cron("", &place).args(["--check", "--prefix=app/"]).output().unwrap();
+        fs::write(dir.path("crontab"), bytes).unwrap();
+        let output = cron("", &dir).args(["--check", "--prefix=app/"]).output().unwrap();
         (code(&output), [text(&output.stdout), text(&output.stderr)].concat())
     };
     let plain = "CRON_TZ=Asia/Tokyo\n# name: leap\n0 9 29 2 * true\n0 10 29 2 * /bin/echo ä";
@@ -118,51 +118,51 @@ fn check_reads_a_file_however_it_was_saved_and_needs_no_server() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn lines_get_their_variables_and_input_and_hup_reads_the_file_again() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let first = "SHELL=/bin/bash\nA=1\n# name: a\n* * * * * * echo ${BASH:+bash} $A $(cat) 5\\%; printf bad >&2%x%y\n";
-    fs::write(place.path("crontab"), first).unwrap();
-    let mut replica = replica(&redis.url(), &place);
-    let says = |file: &str, what: &str| until(what, || place.read(file).contains(what));
+    fs::write(dir.path("crontab"), first).unwrap();
+    let mut replica = replica(&redis.url(), &dir);
+    let says = |file: &str, what: &str| until(what, || dir.read(file).contains(what));
     says("out", "a: bash 1 x y 5%\n");
     says("err", "a: bad\n");
 
-    fs::write(place.path("crontab"), "# name: a\n61 * * * * true").unwrap();
+    fs::write(dir.path("crontab"), "# name: a\n61 * * * * true").unwrap();
     replica.signal(Signal::HUP);
     says("err", "the jobs stay as they were: crontab, line 2: the minute");
-    let before = place.read("out").len();
-    until("the job goes on", || place.read("out").len() > before);
+    let before = dir.read("out").len();
+    until("the job goes on", || dir.read("out").len() > before);
 
-    fs::write(place.path("crontab"), "# name: a\n* * * * * * echo edited\n# name: b\n* * * * * * echo new")
+    fs::write(dir.path("crontab"), "# name: a\n* * * * * * echo edited\n# name: b\n* * * * * * echo new")
         .unwrap();
     replica.signal(Signal::HUP);
     says("out", "a: edited\n");
     says("out", "b: new\n");
     replica.signal(Signal::TERM);
     assert_eq!(replica.code(), Some(0));
-    assert!(!place.read("out").split_once("edited").unwrap().1.contains("bash"));
+    assert!(!dir.read("out").split_once("edited").unwrap().1.contains("bash"));
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_job_outlives_hup_term_and_the_timeout_of_another() {
-    let (redis, place) = (Redis::start(), Place::new());
+    let (redis, dir) = (Redis::start(), TestDir::new());
     let crontab = "# name: slow
         * * * * * * echo began; until [ -e enough ]; do sleep 0.01; done; echo ended
         # name: stuck
         # polylock: --timeout 10ms
         * * * * * * trap '' TERM; sleep 600";
-    fs::write(place.path("crontab"), crontab).unwrap();
-    let mut replica = replica(&format!("{}?grace=100ms", redis.url()), &place);
-    until("the job runs", || place.read("out") == "slow: began\n");
-    let timeouts = || place.read("err").matches("\"stuck\" timed out").count();
+    fs::write(dir.path("crontab"), crontab).unwrap();
+    let mut replica = replica(&format!("{}?grace=100ms", redis.url()), &dir);
+    until("the job runs", || dir.read("out") == "slow: began\n");
+    let timeouts = || dir.read("err").matches("\"stuck\" timed out").count();
     let before = timeouts();
     replica.signal(Signal::HUP);
     until("the other one is killed", || timeouts() > before + 1);
     replica.signal(Signal::TERM);
-    until("it drains", || place.read("err").contains("\"slow\" is still running"));
-    fs::write(place.path("enough"), "").unwrap();
+    until("it drains", || dir.read("err").contains("\"slow\" is still running"));
+    fs::write(dir.path("enough"), "").unwrap();
     assert_eq!(replica.code(), Some(0));
-    assert_eq!(place.read("out"), "slow: began\nslow: ended\n");
+    assert_eq!(dir.read("out"), "slow: began\nslow: ended\n");
     assert_eq!(runs(&redis.url(), "slow")[0]["result"], "done");
 }
 
@@ -197,23 +197,23 @@ mod full {
     }
 
     /// Writes the crontab. `first_second_of_last` selects whether the job `edited` runs at even or odd seconds.
-    fn write(place: &Place, first_second_of_last: u8) {
+    fn write(dir: &TestDir, first_second_of_last: u8) {
         let line = |name: &str| {
             let first = if name == "edited" { first_second_of_last } else { 0 };
             format!("# name: {name}\n{first}-59/{SECONDS} * * * * * sleep 0.5; echo $POLYLOCK_SLOT\n")
         };
-        fs::write(place.path("crontab"), JOBS.map(line).concat()).unwrap();
+        fs::write(dir.path("crontab"), JOBS.map(line).concat()).unwrap();
     }
 
-    fn slots(place: &Place, name: &str) -> Vec<i64> {
+    fn slots(dir: &TestDir, name: &str) -> Vec<i64> {
         let slot = |line: &str| line.strip_prefix(name)?.strip_prefix(": ")?.parse::<jiff::Timestamp>().ok();
-        place.read("out").lines().filter_map(slot).map(jiff::Timestamp::as_second).collect()
+        dir.read("out").lines().filter_map(slot).map(jiff::Timestamp::as_second).collect()
     }
 
     fn roll(url: &str) {
-        let place = Place::new();
-        write(&place, 0);
-        let mut replicas = [(); 3].map(|()| replica(url, &place));
+        let dir = TestDir::new();
+        write(&dir, 0);
+        let mut replicas = [(); 3].map(|()| replica(url, &dir));
         // All runs that `polylock jobs` has shown, by job and slot.
         let mut shown = BTreeMap::<_, BTreeMap<_, _>>::new();
         let mut look = || {
@@ -226,21 +226,21 @@ mod full {
         };
         let mut edited = 0..0;
         for number in 1..=SLOTS {
-            until("the next slot is done", || slots(&place, "a").len() >= number);
+            until("the next slot is done", || slots(&dir, "a").len() >= number);
             if [10, 12, 14, 45, 47, 49].contains(&number) {
                 // Wait until the next runs have begun.
                 until("a job runs", || {
-                    runs(url, "b")[0]["result"] == "running" || slots(&place, "a").len() > number
+                    runs(url, "b")[0]["result"] == "running" || slots(&dir, "a").len() > number
                 });
                 replicas.rotate_left(1);
                 replicas[0].signal(Signal::TERM);
                 assert_eq!(replicas[0].code(), Some(0));
-                replicas[0] = replica(url, &place);
+                replicas[0] = replica(url, &dir);
             } else if number == 30 {
-                write(&place, 1);
+                write(&dir, 1);
                 edited.start = jiff::Timestamp::now().as_second();
                 replicas.iter().for_each(|replica| replica.signal(Signal::HUP));
-                until("all have read it", || place.read("err").matches("again").count() == 3);
+                until("all have read it", || dir.read("err").matches("again").count() == 3);
                 edited.end = jiff::Timestamp::now().as_second() + 1;
             } else if number % 8 == 0 {
                 look();
@@ -250,9 +250,9 @@ mod full {
         assert_eq!(replicas.each_mut().map(Process::code), [Some(0); 3]);
         look();
 
-        let errors = place.read("err");
+        let errors = dir.read("err");
         for name in JOBS {
-            let ran = slots(&place, name);
+            let ran = slots(&dir, name);
             let in_list: Vec<_> = ran.iter().map(|slot| ((*slot, 1), true)).collect();
             assert_eq!(Vec::from_iter(shown[name].clone()), in_list, "{name}: {errors}");
             let is_certain = |second: &i64| name != "edited" || !(edited.start..=edited.end).contains(second);

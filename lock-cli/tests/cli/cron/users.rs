@@ -8,7 +8,7 @@ use crate::support::eventually;
 #[test]
 #[ignore = "needs root"]
 fn a_line_runs_as_its_user_without_our_groups_credentials_or_files() {
-    let (redis, place) = (Redis::start_with(Some("s3cr3t")), Place::new());
+    let (redis, dir) = (Redis::start_with(Some("s3cr3t")), TestDir::new());
     let crontab = "OWN=kept
         # name: a
         * * * * * * daemon env; ls -l /proc/$$/fd; echo $(id) $USER $PWD $OWN > /dev/stdout
@@ -16,18 +16,18 @@ fn a_line_runs_as_its_user_without_our_groups_credentials_or_files() {
         * * * * * * nobody echo $USER $PWD $POLYLOCK_NAME $POLYLOCK_URL $PPID; sleep 600
         # name: c
         * * * * * * root echo $USER ${PGPASSWORD:+inherits}";
-    fs::write(place.path("crontab"), crontab).unwrap();
+    fs::write(dir.path("crontab"), crontab).unwrap();
     let url = format!("redis://:s3cr3t@{}", redis.url().rsplit(['/', '@']).next().unwrap());
     let wrapper = ["sh", "-c", "exec setpriv --groups=4 \"$@\" 7> s3cr3t", "sh"];
-    let _replica = start(cron_under(&wrapper, &url, &place).env("PGPASSWORD", "s3cr3t"), &place);
+    let _replica = start(cron_under(&wrapper, &url, &dir).env("PGPASSWORD", "s3cr3t"), &dir);
     let expected =
         Command::new("sh").args(["-c", "echo a: $(id daemon) daemon $(cd -P ~daemon; pwd) kept"]).output();
-    wait_for(&place, "out", text(&expected.unwrap().stdout));
-    wait_for(&place, "out", "c: root inherits\n");
+    wait_for(&dir, "out", text(&expected.unwrap().stdout));
+    wait_for(&dir, "out", "c: root inherits\n");
     let supervisor = eventually("the user without a home runs", || {
-        Some(place.read("out").split_once("b: nobody / b withheld: ")?.1.split_once('\n')?.0.to_owned())
+        Some(dir.read("out").split_once("b: nobody / b withheld: ")?.1.split_once('\n')?.0.to_owned())
     });
-    assert!(!place.read("out").contains("s3cr3t") && !place.read("out").contains("SHIM"));
+    assert!(!dir.read("out").contains("s3cr3t") && !dir.read("out").contains("SHIM"));
     // The supervisor is privileged, so the user's variables must not affect it.
     let variables = fs::read_to_string(format!("/proc/{supervisor}/environ")).unwrap();
     assert!(variables.split('\0').all(|variable| !variable.starts_with("OWN=")));
@@ -36,8 +36,8 @@ fn a_line_runs_as_its_user_without_our_groups_credentials_or_files() {
 #[test]
 #[ignore = "needs root"]
 fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
-    let place = Place::new();
-    fs::write(place.path("crontab"), "* * * * * * daemon /bin/echo ran").unwrap();
+    let dir = TestDir::new();
+    fs::write(dir.path("crontab"), "* * * * * * daemon /bin/echo ran").unwrap();
     for (wrapper, message) in [
         (&["setpriv", "--bounding-set=-setuid", "--inh-caps=-setuid"][..], "cannot become the user"),
         // With this capability, polylock can read the files of the test wherever they are.
@@ -46,24 +46,24 @@ fn a_line_does_not_run_if_polylock_cannot_become_its_user() {
             "line 1: only root on Linux",
         ),
     ] {
-        let _replica = start(cron_under(wrapper, &place.url(), &place).arg("--system"), &place);
-        wait_for(&place, "err", message);
+        let _replica = start(cron_under(wrapper, &dir.url(), &dir).arg("--system"), &dir);
+        wait_for(&dir, "err", message);
     }
-    assert_eq!(place.read("out"), "");
+    assert_eq!(dir.read("out"), "");
 }
 
 #[test]
 fn a_line_that_may_name_a_user_runs_only_once_that_word_is_a_program() {
     for arguments in ["/bin/true", "database"] {
-        let place = Place::new();
-        let path = place.path("");
+        let dir = TestDir::new();
+        let path = dir.path("");
         let crontab =
             format!("PATH={}\n# name: n\n* * * * * * daemon {arguments}; echo rest", path.display());
-        let _replica = serve(&place, &crontab, &[]);
-        wait_for(&place, "err", "n: daemon is not a program, so the line was not run");
-        assert_eq!(place.read("out"), "");
-        symlink("/bin/echo", place.path("daemon")).unwrap();
-        wait_for(&place, "out", &format!("n: {arguments}\nn: rest\n"));
+        let _replica = serve(&dir, &crontab, &[]);
+        wait_for(&dir, "err", "n: daemon is not a program, so the line was not run");
+        assert_eq!(dir.read("out"), "");
+        symlink("/bin/echo", dir.path("daemon")).unwrap();
+        wait_for(&dir, "out", &format!("n: {arguments}\nn: rest\n"));
     }
 }
 
@@ -74,21 +74,21 @@ fn a_line_still_handles_the_failure_of_a_missing_program_that_has_a_users_name()
         "daemon -s subject || echo alert $?",
         "daemon db; echo alert $?",
     ] {
-        let place = Place::new();
-        let crontab = format!("PATH={}\n# name: n\n* * * * * * {command}", place.path("").display());
-        let _replica = serve(&place, &crontab, &[]);
-        wait_for(&place, "out", "n: alert 127\n");
-        assert!(place.read("err").contains("add --system"), "{command}");
+        let dir = TestDir::new();
+        let crontab = format!("PATH={}\n# name: n\n* * * * * * {command}", dir.path("").display());
+        let _replica = serve(&dir, &crontab, &[]);
+        wait_for(&dir, "out", "n: alert 127\n");
+        assert!(dir.read("err").contains("add --system"), "{command}");
     }
 }
 
 #[test]
 #[ignore = "needs root"]
 fn a_system_crontab_that_others_can_change_gets_a_warning_with_the_fix() {
-    let place = Place::new();
-    let chmod = |name, mode| fs::set_permissions(place.path(name), fs::Permissions::from_mode(mode)).unwrap();
-    let check = || text(&cron("", &place).args(["--system", "--check"]).output().unwrap().stderr).to_owned();
-    fs::write(place.path("crontab"), "@yearly root true").unwrap();
+    let dir = TestDir::new();
+    let chmod = |name, mode| fs::set_permissions(dir.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    let check = || text(&cron("", &dir).args(["--system", "--check"]).output().unwrap().stderr).to_owned();
+    fs::write(dir.path("crontab"), "@yearly root true").unwrap();
     for (directory, file, warnings) in
         [(0o755, 0o644, 0), (0o1777, 0o644, 0), (0o777, 0o644, 1), (0o755, 0o664, 1)]
     {
@@ -96,9 +96,9 @@ fn a_system_crontab_that_others_can_change_gets_a_warning_with_the_fix() {
         chmod("crontab", file);
         assert_eq!(check().matches("run: chmod go-w '/").count(), warnings, "{directory:o}, {file:o}");
     }
-    chown(place.path("crontab"), Some(65534), None).unwrap();
-    let _replica = start(cron(&place.url(), &place).arg("--system"), &place);
-    wait_for(&place, "err", "run: chown root '/");
+    chown(dir.path("crontab"), Some(65534), None).unwrap();
+    let _replica = start(cron(&dir.url(), &dir).arg("--system"), &dir);
+    wait_for(&dir, "err", "run: chown root '/");
     assert!(
         Command::new("sh").args(["-c", check().split_once("run: ").unwrap().1]).status().unwrap().success()
     );

@@ -2,14 +2,14 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::support::{Place, text, until};
+use crate::support::{TestDir, text, until};
 
 /// An ext4 file system on a loop device. Its image has only what the kernel has written out of its page cache.
-pub(super) struct Disk(Place);
+pub(super) struct Disk(TestDir);
 
 impl Disk {
     pub(super) fn new() -> Self {
-        let disk = Self(Place::new());
+        let disk = Self(TestDir::new());
         disk.sh(
             "chmod 755 . && mkdir disk && truncate -s 1G image && mkfs.ext4 -q -E lazy_itable_init=0 image",
         );

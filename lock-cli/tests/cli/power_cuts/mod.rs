@@ -13,7 +13,7 @@ use lock_conformance::{
 };
 
 use self::disk::Disk;
-use crate::support::{Place, Process, code, eventually, polylock, text, until};
+use crate::support::{Process, TestDir, code, eventually, polylock, text, until};
 
 /// A lock server or a lock directory with a disk of its own.
 struct Machine {
@@ -21,7 +21,7 @@ struct Machine {
     url: String,
     /// A library to load into the command.
     preload: PathBuf,
-    place: Place,
+    dir: TestDir,
     disk: Disk,
 }
 
@@ -40,7 +40,7 @@ impl Machine {
 
     /// A server must keep a held lock. A directory must free it, and grant a larger token.
     fn loss_of_grant(&self, name: &str, holder: Process) -> Option<String> {
-        let token: u64 = eventually("the grant", || self.place.read(name).trim().parse().ok());
+        let token: u64 = eventually("the grant", || self.dir.read(name).trim().parse().ok());
         self.cut_power(Some(holder));
         // Without a real reboot, a directory may keep a shared lock until its lease ends.
         let wait = if self.server.is_some() { "--no-wait" } else { "--wait=60s" };
@@ -75,10 +75,10 @@ impl Machine {
     fn hand_over(&self, name: &str) -> Process {
         let script = "touch first; while [ -e first ]; do sleep 0.01; done";
         let mut first = Process::start(&mut self.run(&[name, "--", "sh", "-c", script]));
-        until("the first grant", || self.place.path("first").exists());
+        until("the first grant", || self.dir.path("first").exists());
         let second = self.hold(name, &["-v"]);
         second.says("waiting");
-        fs::remove_file(self.place.path("first")).unwrap();
+        fs::remove_file(self.dir.path("first")).unwrap();
         assert_eq!(first.code(), Some(0));
         second
     }
@@ -93,7 +93,7 @@ impl Machine {
     fn run(&self, arguments: &[&str]) -> Command {
         let (mut command, ttl) = (polylock(), if self.server.is_some() { "1h" } else { "15s" });
         command.args(["run", "--url", &self.url, "--ttl", ttl]).args(arguments);
-        command.current_dir(self.place.path("")).env("LD_PRELOAD", &self.preload);
+        command.current_dir(self.dir.path("")).env("LD_PRELOAD", &self.preload);
         command
     }
 }
@@ -105,7 +105,7 @@ fn loss_on_server<S: Server + 'static>(start: impl FnOnce() -> io::Result<S>) ->
         url: server.url(None),
         server: Some(server),
         preload: PathBuf::new(),
-        place: Place::new(),
+        dir: TestDir::new(),
         disk,
     }
     .first_loss()
@@ -113,11 +113,11 @@ fn loss_on_server<S: Server + 'static>(start: impl FnOnce() -> io::Result<S>) ->
 
 /// `overrides` is C code that replaces functions of the C library in the command.
 fn loss_in_directory(overrides: &str) -> Option<String> {
-    let (disk, place) = (Disk::new(), Place::new());
-    let (source, preload) = (place.path("overrides.c"), place.path("overrides.so"));
+    let (disk, dir) = (Disk::new(), TestDir::new());
+    let (source, preload) = (dir.path("overrides.c"), dir.path("overrides.so"));
     fs::write(&source, overrides).unwrap();
     assert!(Command::new("cc").args(["-shared", "-o"]).args([&preload, &source]).status().unwrap().success());
-    Machine { url: format!("file://{}/locks", disk.path().display()), server: None, preload, place, disk }
+    Machine { url: format!("file://{}/locks", disk.path().display()), server: None, preload, dir, disk }
         .first_loss()
 }
 

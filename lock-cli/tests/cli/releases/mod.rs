@@ -21,7 +21,7 @@ use std::{
 use lock_conformance::{Server, servers::Redis};
 use serde_json::Value;
 
-use crate::support::{Place, hold_at, polylock, shown, text};
+use crate::support::{TestDir, hold_at, polylock, shown, text};
 
 const LISTS: [(&str, &str); 9] = [
     ("0.1.0", include_str!("0.1.0.txt")),
@@ -114,7 +114,7 @@ fn the_url_options_of_every_release_have_an_effect() {
 /// Each line of the section `[urls]` has the name of a driver, followed by URLs that the driver must accept.
 #[cfg(feature = "all")]
 #[test]
-fn the_urls_of_every_release_are_taken() {
+fn the_urls_of_every_release_are_accepted() {
     let lines: Vec<_> = LISTS.iter().flat_map(|(_, list)| section(list, "urls")).collect();
     assert!(!lines.is_empty(), "no list has the section [urls]");
     for (driver, urls) in lines.iter().map(|line| line.split_once(' ').unwrap()) {
@@ -153,12 +153,12 @@ fn settings(url: &str) -> polylock::Result<String> {
 fn run_commands(title: &str) {
     let mut commands = 0;
     for (release, list) in LISTS.into_iter().filter(|(_, list)| !section(list, title).is_empty()) {
-        let (place, redis) = (Place::new(), Redis::start(&[]).unwrap());
-        let _holder = hold_at(&place.url(), &place, "busy");
+        let (dir, redis) = (TestDir::new(), Redis::start(&[]).unwrap());
+        let _holder = hold_at(&dir.url(), &dir, "busy");
         let environment = section(list, "environment").join("\n");
         for lines in section(list, title).chunk_by(|_, next| !next.starts_with("$ ")) {
             let command = lines[0].strip_prefix("$ ").unwrap();
-            let output = shell(&place, &redis).arg(format!("{environment}\n{command}")).output().unwrap();
+            let output = shell(&dir, &redis).arg(format!("{environment}\n{command}")).output().unwrap();
             let (code, stdout) = (shown(output.status), text(&output.stdout));
             let mut expected = lines[1..].to_vec();
             if !expected.iter().any(|line| line.starts_with("exit ")) {
@@ -187,12 +187,12 @@ fn section<'a>(list: &'a str, title: &str) -> Vec<&'a str> {
 }
 
 /// Builds an `sh -c` command with the `polylock` under test first in its `PATH`.
-fn shell(place: &Place, redis: &Redis) -> Command {
+fn shell(dir: &TestDir, redis: &Redis) -> Command {
     let programs = Path::new(polylock().get_program()).parent().unwrap().display().to_string();
     let mut shell = Command::new("sh");
-    shell.arg("-c").current_dir(place.path("")).stdin(Stdio::null());
+    shell.arg("-c").current_dir(dir.path("")).stdin(Stdio::null());
     shell.env("PATH", format!("{programs}:{}", env::var("PATH").unwrap()));
-    shell.env("LOCKS", place.url());
+    shell.env("LOCKS", dir.url());
     shell.env("REDIS_ADDRESS", redis.wire().unwrap().to_string());
     shell
 }

@@ -8,7 +8,7 @@ mod stores;
 
 use std::{fs, path::Path};
 
-use crate::support::{Place, code, hold_at, polylock, text};
+use crate::support::{TestDir, code, hold_at, polylock, text};
 
 const RUN: &str = "run a --no-wait --url URL -- true";
 const CHECK: &str = "check URL";
@@ -45,8 +45,8 @@ fn expect_refusals(url: &str, permission: &str) {
 
 /// Checks that a holder logs the cause when its tables disappear.
 fn expect_warning_after(url: &str, drop_tables: impl FnOnce()) {
-    let place = Place::new();
-    let holder = hold_at(url, &place, "import");
+    let dir = TestDir::new();
+    let holder = hold_at(url, &dir, "import");
     assert_eq!(holder.errors(), "");
     drop_tables();
     holder.says("tables were dropped");

@@ -4,7 +4,7 @@ use lock_conformance::{
 };
 
 use super::{BENCH, CHECK, RUN, SHORT_SUITE, expect, expect_complete_bench, expect_refusals};
-use crate::support::{Place, hold_at, polylock, text, until};
+use crate::support::{TestDir, hold_at, polylock, text, until};
 
 const PUBLISHED: &str = "the publication \"changes\"";
 
@@ -155,9 +155,9 @@ fn cockroachdb_is_named_when_it_fails() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn status_shows_the_holder_to_a_user_who_may_not_read_histories() {
-    let (server, place) = (Postgres::start(&[]).unwrap(), Place::new());
+    let (server, dir) = (Postgres::start(&[]).unwrap(), TestDir::new());
     let url = server.url(None);
-    let _holder = hold_at(&url, &place, "import");
+    let _holder = hold_at(&url, &dir, "import");
     server.sql("REVOKE ALL ON polylock.records FROM locks").unwrap();
     for line in ["status --url URL", "status import --url URL"] {
         expect(line, &url, 0, &["import: held by", "history unknown"]);

@@ -1,7 +1,7 @@
 use lock_conformance::{Server, servers::Redis};
 
 use super::{BENCH, SUITE, expect, expect_complete_bench, expect_refusals, page};
-use crate::support::{Place, free_port, hold_at};
+use crate::support::{TestDir, free_port, hold_at};
 
 /// Gives a user the permissions for locks and those in the table of a tool's page, and then applies `change`.
 fn user(server: &Redis, tool: &str, change: &str) -> String {
@@ -39,11 +39,11 @@ fn a_missing_permission_is_named_and_is_no_fault_of_the_server() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn locks_jobs_and_pauses_that_cannot_be_read_do_not_look_absent() {
-    let (server, place) = (Redis::start(&[]).unwrap(), Place::new());
+    let (server, dir) = (Redis::start(&[]).unwrap(), TestDir::new());
     let with_keys =
         |keys| user(&server, "docs/conformance.md", &format!("resetkeys ~*polylock.jobs* {keys}"));
     expect("run report --once v1 --url URL -- true", &server.url(None), 0, &[]);
-    let _holder = hold_at(&server.url(None), &place, "import");
+    let _holder = hold_at(&server.url(None), &dir, "import");
     assert!(!expect("status --url URL", &with_keys(""), 69, &["import"]).contains("nobody holds"));
     assert!(!expect("jobs --url URL", &with_keys(""), 69, &["report"]).contains("no job has run"));
 

@@ -122,12 +122,12 @@ impl<I: Copy + Eq + Send, C: Send> Search<'_, I, C> {
         let lookups = first_success(self.untried.iter().copied().map(look_up).collect(), Some(ATTEMPT_DELAY));
         let has_enough = self.members.identity().is_none() && self.acceptable_identity().is_some();
         let delays = self.untried.iter().skip(1).map(|_| ATTEMPT_DELAY).sum();
-        let patience = match (has_enough, self.unreached.is_empty()) {
+        let time_limit = match (has_enough, self.unreached.is_empty()) {
             (true, _) => login.connect_timeout,
             (false, false) => ATTEMPT_DELAY,
             (false, true) => Duration::MAX,
         };
-        let member = match timeout(patience.saturating_add(delays), lookups).await {
+        let member = match timeout(time_limit.saturating_add(delays), lookups).await {
             Ok(found) => found.ok(),
             Err(_) => {
                 let retried_for = self.retrying_since.get_or_insert_with(Instant::now).elapsed();

@@ -4,22 +4,25 @@ use tracing::warn;
 
 use super::{
     MESSAGES,
-    stored::journal::Journal,
+    stored::history_record::HistoryRecord,
     time::{slot::Slot, wall_time::now},
     verdict::Records,
 };
 use crate::{Error, ErrorKind, Guard, Result, outcome::Outcome};
 
-/// Records the start of an attempt in the job's history and in its `Progress` record, which is also called the mark.
+/// Records the start of an attempt in the job's history and in its `Progress` record.
 ///
 /// Each write succeeds only if its record still has the version that was read. The server that grants the lock
 /// therefore confirms the decision to run, even if a replica or a cache answered the reads.
 pub(super) async fn count_attempt(guard: &Guard, slot: &Slot, records: &mut Records) -> Result<()> {
-    let Records { progress, journal, mark_version, journal_version, .. } = records;
-    let earlier_journal = journal.clone();
-    if let Some(journal) = journal {
-        journal.start(slot, progress, guard, now(&guard.lock.requests));
-        match guard.lock.write_record(Journal::KEY, journal.encode().as_bytes(), Some(*journal_version)).await
+    let Records { progress, history, progress_version, history_version, .. } = records;
+    let earlier_history = history.clone();
+    if let Some(history) = history {
+        history.start(slot, progress, guard, now(&guard.lock.requests));
+        match guard
+            .lock
+            .write_record(HistoryRecord::KEY, history.encode().as_bytes(), Some(*history_version))
+            .await
         {
             Ok(Some(_)) => {}
             Ok(None) => return Err(stale_read(guard)),
@@ -27,25 +30,29 @@ pub(super) async fn count_attempt(guard: &Guard, slot: &Slot, records: &mut Reco
         }
     }
     progress.start(slot, guard.label());
-    match guard.lock.write_record(&slot.record, progress.to_string().as_bytes(), Some(*mark_version)).await {
+    match guard
+        .lock
+        .write_record(&slot.record, progress.to_string().as_bytes(), Some(*progress_version))
+        .await
+    {
         Ok(Some(_)) => {}
         Ok(None) => {
-            if let Some(journal) = earlier_journal {
-                journal.write(guard).await;
+            if let Some(history) = earlier_history {
+                history.write(guard).await;
             }
             return Err(stale_read(guard));
         }
         Err(error) => {
             // If the server refuses the `Progress` record, for example because it has no room left, record the run as
             // failed. The history would otherwise show the run as killed.
-            if let Some(journal) = journal.as_mut().filter(|_| error.kind() == ErrorKind::Unsupported) {
-                journal.end(guard.fencing_token(), Outcome::Failed(None), now(&guard.lock.requests));
-                journal.write(guard).await;
+            if let Some(history) = history.as_mut().filter(|_| error.kind() == ErrorKind::Unsupported) {
+                history.end(guard.fencing_token(), Outcome::Failed(None), now(&guard.lock.requests));
+                history.write(guard).await;
             }
             return Err(error);
         }
     }
-    let (earlier, token) = (mark_version.token.max(journal_version.token), guard.fencing_token().value());
+    let (earlier, token) = (progress_version.token.max(history_version.token), guard.fencing_token().value());
     if earlier > token {
         warn!(
             target: MESSAGES,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    stored::journal::Journal,
+    stored::history_record::HistoryRecord,
     time::wall_time::{WallTime, now},
 };
 use crate::{FencingToken, Lock, engine::Stopwatch, events::EventKind, outcome::Outcome};
@@ -59,12 +59,12 @@ pub(super) async fn record_end(
 ) -> bool {
     let record = async {
         let guard = lock.acquire_within(timeout / 2).await.ok()??;
-        let mut journal = Journal::read(&guard).await?;
+        let mut history = HistoryRecord::read(&guard).await?;
         // Preserve `is_done`, because it describes the latest slot, which may no longer be the slot of this run.
-        let is_done = journal.is_done;
-        journal.end(token, outcome, ended_at);
-        journal.is_done = is_done;
-        let is_written = journal.write(&guard).await;
+        let is_done = history.is_done;
+        history.end(token, outcome, ended_at);
+        history.is_done = is_done;
+        let is_written = history.write(&guard).await;
         guard.release_or_warn().await;
         Some(is_written)
     };

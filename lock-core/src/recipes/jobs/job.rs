@@ -10,7 +10,7 @@ use super::{
     detached::{DetachedJob, record_end},
     listing::Listing,
     retry::{Retry, RetryRule},
-    stored::{journal::Journal, progress::Progress, run::Run},
+    stored::{history_record::HistoryRecord, progress::Progress, run::Run},
     time::{
         slot::Slot,
         wall_time::{WallTime, now, shown},
@@ -20,7 +20,7 @@ use super::{
 use crate::{Ended, Guard, Lock, Result, engine::Stopwatch, events::EventKind, outcome::Outcome};
 
 /// How long a process tries to record that it has lost the lock.
-const RECORDING_A_LOSS: Duration = Duration::from_secs(1);
+const RECORD_LOSS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A job that this process must do now. It holds the lock, and can be used as its [`Guard`].
 ///
@@ -36,7 +36,7 @@ struct State {
     slot: Slot,
     progress: Progress,
     /// The job's history, or `None` if it could not be read, in which case the run is not added to it.
-    journal: Option<Journal>,
+    history: Option<HistoryRecord>,
     /// The task that is adding the job to the list of jobs, if that task was still running when the job started.
     listing: Option<Listing>,
     lock: Option<Lock>,
@@ -57,24 +57,24 @@ impl Job {
         mut records: Records,
     ) -> Result<Self> {
         let now = now(&guard.lock.requests);
-        let listing = match (lock, &mut records.journal) {
-            (Some(lock), Some(journal)) => journal.keep_listed(lock, slot, now).await,
+        let listing = match (lock, &mut records.history) {
+            (Some(lock), Some(history)) => history.keep_listed(lock, slot, now).await,
             (Some(lock), None) => Listing::start(lock, slot, now),
             (None, _) => None,
         };
-        if let Some(journal) = records.journal.as_mut().filter(|_| slot.end.is_some()) {
-            journal.catch_up(&records.progress);
+        if let Some(history) = records.history.as_mut().filter(|_| slot.end.is_some()) {
+            history.catch_up(&records.progress);
         }
-        let was_due = records.journal.as_ref().and_then(|journal| journal.next_slot);
+        let was_due = records.history.as_ref().and_then(|history| history.next_slot);
         count_attempt(&guard, slot, &mut records).await?;
-        let Records { progress, journal, .. } = records;
+        let Records { progress, history, .. } = records;
         let mut stopwatch =
             guard.lock.settings.observer.as_ref().map(|observer| observer.stopwatch(guard.name()));
         if let Some(stopwatch) = &mut stopwatch {
             stopwatch.last = Some(EventKind::Job(Outcome::Abandoned));
         }
         let state =
-            State { slot: slot.clone(), progress, journal, listing, lock: lock.cloned(), was_due, stopwatch };
+            State { slot: slot.clone(), progress, history, listing, lock: lock.cloned(), was_due, stopwatch };
         Ok(Self { guard, state: Box::new(state) })
     }
 
@@ -94,11 +94,11 @@ impl Job {
     /// background.
     pub async fn complete(mut self) -> Result<()> {
         let listed = self.take_wait_for_list();
-        let Self { guard, mut state } = self.mark().await?;
+        let Self { guard, mut state } = self.record_completion().await?;
         Stopwatch::stop(state.stopwatch.take(), EventKind::Job(Outcome::Done));
-        if let Some(journal) = &mut state.journal {
-            journal.end(guard.fencing_token(), Outcome::Done, now(&guard.lock.requests));
-            journal.write(&guard).await;
+        if let Some(history) = &mut state.history {
+            history.end(guard.fencing_token(), Outcome::Done, now(&guard.lock.requests));
+            history.write(&guard).await;
         }
         guard.release_or_warn().await;
         listed.await;
@@ -119,10 +119,10 @@ impl Job {
     ///
     /// Cancellation has the same effect as for [`complete`](Self::complete).
     pub async fn detach(self) -> Result<DetachedJob> {
-        let Self { guard, mut state } = self.mark().await?;
-        if let Some(journal) = &mut state.journal {
-            journal.detach();
-            journal.write(&guard).await;
+        let Self { guard, mut state } = self.record_completion().await?;
+        if let Some(history) = &mut state.history {
+            history.detach();
+            history.write(&guard).await;
         }
         let token = guard.fencing_token();
         guard.release_or_warn().await;
@@ -130,8 +130,8 @@ impl Job {
     }
 
     /// Marks the slot as done in the job's `Progress` record on the server.
-    async fn mark(mut self) -> Result<Self> {
-        let State { slot, progress, journal, .. } = &mut *self.state;
+    async fn record_completion(mut self) -> Result<Self> {
+        let State { slot, progress, history, .. } = &mut *self.state;
         let marked_at = progress.complete(slot, self.guard.label(), now(&self.guard.lock.requests));
         if let Err(error) = self.guard.write_record_of(&slot.record, &progress.to_string()).await {
             if !self.guard.is_held() {
@@ -139,8 +139,8 @@ impl Job {
             }
             return Err(error);
         }
-        if let Some(journal) = journal {
-            journal.marked(slot, marked_at);
+        if let Some(history) = history {
+            history.marked(slot, marked_at);
         }
         Ok(self)
     }
@@ -202,8 +202,8 @@ impl Job {
     /// If the job was already due before this slot began, returns that earlier due time and the previous run.
     #[cfg(feature = "schedule")]
     pub(super) fn overdue_since(&self) -> Option<(WallTime, Option<&Run>)> {
-        let State { slot, journal, was_due, .. } = &*self.state;
-        Some((was_due.filter(|due| *due < slot.start)?, journal.as_ref()?.runs.get(1)))
+        let State { slot, history, was_due, .. } = &*self.state;
+        Some((was_due.filter(|due| *due < slot.start)?, history.as_ref()?.runs.get(1)))
     }
 }
 
@@ -213,18 +213,18 @@ impl State {
         // Record `Done` as a failure, because only `complete` may mark a job as done.
         let outcome = if outcome == Outcome::Done { Outcome::Failed(None) } else { outcome };
         Stopwatch::stop(self.stopwatch.take(), EventKind::Job(outcome));
-        let Some(journal) = &mut self.journal else { return guard.release().await };
-        journal.end(token, outcome, ended_at);
+        let Some(history) = &mut self.history else { return guard.release().await };
+        history.end(token, outcome, ended_at);
         if let Some(run) =
-            journal.runs.first().filter(|_| self.slot.repeats() && outcome != Outcome::Interrupted)
+            history.runs.first().filter(|_| self.slot.repeats() && outcome != Outcome::Interrupted)
         {
             let (time, attempt, next) = (shown(self.slot.start), run.attempt, after_failure(&self.slot, run));
             warn!(target: MESSAGES, name = %guard.name(), "attempt {attempt} for {time} did not complete the job; {next}");
         }
-        let is_recorded = journal.write(&guard).await;
+        let is_recorded = history.write(&guard).await;
         let ended = guard.release().await?;
         if let Some(lock) = self.lock.as_ref().filter(|_| !is_recorded && ended != Ended::Released) {
-            record_end(lock, token, outcome, ended_at, RECORDING_A_LOSS).await;
+            record_end(lock, token, outcome, ended_at, RECORD_LOSS_TIMEOUT).await;
         }
         Ok(ended)
     }

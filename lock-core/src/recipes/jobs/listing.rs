@@ -6,8 +6,8 @@ use tracing::{debug, warn};
 use super::{
     MESSAGES,
     stored::{
+        history_record::HistoryRecord,
         job_index::{self, Kind},
-        journal::Journal,
     },
     time::{
         slot::Slot,
@@ -92,7 +92,7 @@ impl Listing {
     }
 }
 
-impl Journal {
+impl HistoryRecord {
     /// Adds the job to the list of jobs if its entry is missing or needs a refresh. Returns the `Listing` if its task
     /// is still running after a short wait.
     pub(super) async fn keep_listed(&mut self, lock: &Lock, slot: &Slot, now: WallTime) -> Option<Listing> {

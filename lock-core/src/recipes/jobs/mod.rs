@@ -21,8 +21,8 @@
 //!
 //! | Record | Lock | Key | Contents |
 //! | --- | --- | --- | --- |
-//! | mark (`Progress`) | the job's | `once` or `once/KEY` | The last slots that were started and completed. Only this record decides whether the job is done. |
-//! | history (`Journal`) | the job's | `runs` | The schedule and the last runs. |
+//! | progress (`Progress`) | the job's | `once` or `once/KEY` | The last slots that were started and completed. Only this record decides whether the job is done. |
+//! | history (`HistoryRecord`) | the job's | `runs` | The schedule and the last runs. |
 //! | pause | `NAME.polylock-pause` | `pause` | Who paused the job, and until when. |
 //! | list of jobs | `polylock.jobs` | `jobs/N` | The names of all jobs. |
 //!

@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use super::{
     job::Job,
     stored::{
-        journal::Journal,
+        history_record::HistoryRecord,
         progress::{Completion, Progress},
     },
     time::{
@@ -217,8 +217,9 @@ impl Lock {
         let progress = Progress::of(self.read_record_of(&slot.record).await?).map_err(in_context)?;
         progress.check_clock(slot, self.name(), now(&self.engine.requests)).map_err(in_context)?;
         if progress.start_with_other_limits(slot).is_some() {
-            let journal = Journal::of(self.read_record_of(Journal::KEY).await?).unwrap_or_default();
-            journal.check_time_zone(&progress, slot, self.name()).map_err(in_context)?;
+            let history =
+                HistoryRecord::of(self.read_record_of(HistoryRecord::KEY).await?).unwrap_or_default();
+            history.check_time_zone(&progress, slot, self.name()).map_err(in_context)?;
         }
         Ok(progress.completion(slot))
     }
@@ -273,24 +274,24 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
 
 /// Records a skipped slot in the history. For a paused job, also keeps the pause and the list entry from expiring.
 async fn record_skip(guard: &Guard, slot: &Slot, lock: Option<&Lock>, records: Records, skip: &Skip) {
-    let Records { progress, journal: Some(mut journal), pause, .. } = records else { return };
-    let (before, now) = (journal.clone(), now(&guard.lock.requests));
-    journal.catch_up(&progress);
+    let Records { progress, history: Some(mut history), pause, .. } = records else { return };
+    let (before, now) = (history.clone(), now(&guard.lock.requests));
+    history.catch_up(&progress);
     match skip {
         Skip::NewSchedule(since) => {
-            journal.introduce(slot, WallTime::from(*since));
-            journal.pass_over(slot);
+            history.introduce(slot, WallTime::from(*since));
+            history.pass_over(slot);
         }
-        Skip::Paused(_) if slot.is_a_time() && progress.attempts(slot) == 0 => journal.pass_over(slot),
-        Skip::Overdue(_) if journal.next_slot <= slot.end => journal.pass_over(slot),
+        Skip::Paused(_) if slot.is_a_time() && progress.attempts(slot) == 0 => history.pass_over(slot),
+        Skip::Overdue(_) if history.next_slot <= slot.end => history.pass_over(slot),
         Skip::Paused(_) | Skip::Overdue(_) => {}
         Skip::RetryAt(_) | Skip::NoTimeToRetry => return,
     }
     if let (Some(lock), Some(pause), Skip::Paused(_)) = (lock, pause, skip) {
         lock.keep_paused(&pause, now).await;
-        journal.keep_listed(lock, slot, now).await;
+        history.keep_listed(lock, slot, now).await;
     }
-    if journal != before {
-        journal.write(guard).await;
+    if history != before {
+        history.write(guard).await;
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::{
-    stored::{journal::Journal, run::Run},
+    stored::{history_record::HistoryRecord, run::Run},
     time::{slot::Slot, wall_time::WallTime},
 };
 
@@ -33,11 +33,11 @@ impl RetryRule {
     }
 
     /// Returns the rule under which the latest run was started.
-    pub(super) fn recorded_in(journal: &Journal) -> Self {
+    pub(super) fn recorded_in(history: &HistoryRecord) -> Self {
         Self {
-            max_attempts: journal.max_attempts,
-            first_delay: journal.retry_after,
-            slot_end: journal.next_slot,
+            max_attempts: history.max_attempts,
+            first_delay: history.retry_after,
+            slot_end: history.next_slot,
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
 use super::{
     retry::{Retry, RetryRule},
     stored::{
-        journal::Journal,
+        history_record::HistoryRecord,
         pause_record::{Pause, PauseRecord},
         progress::{CLOCK_SKEW, Completion, Progress},
         run::Run,
@@ -101,10 +101,10 @@ impl Lock {
     ///
     /// Dropping the future has no effect.
     pub async fn dry_run(&self, slot: &Slot) -> Result<Verdict> {
-        let mark = self.read_record_of(&slot.record).await?;
-        let journal = Journal::of(self.read_record_of(Journal::KEY).await?).ok();
+        let progress_record = self.read_record_of(&slot.record).await?;
+        let history = HistoryRecord::of(self.read_record_of(HistoryRecord::KEY).await?).ok();
         let pause = self.read_pause().await?;
-        let verdict = Records::new(mark, journal, pause)
+        let verdict = Records::new(progress_record, history, pause)
             .and_then(|records| records.verdict(slot, self.name(), now(&self.engine.requests)));
         verdict.map_err(|error| error.during("reading the record of", self.name()))
     }
@@ -116,34 +116,38 @@ pub(super) struct Records {
     /// Whether the job has been reset, which requests another run.
     is_reset: bool,
     /// The job's history, or `None` if it could not be read, in which case the run is not added to it.
-    pub(super) journal: Option<Journal>,
+    pub(super) history: Option<HistoryRecord>,
     pub(super) pause: Option<PauseRecord>,
     /// The version of the record that `progress` was read from.
-    pub(super) mark_version: RecordVersion,
-    /// The version of the record that `journal` was read from.
-    pub(super) journal_version: RecordVersion,
+    pub(super) progress_version: RecordVersion,
+    /// The version of the record that `history` was read from.
+    pub(super) history_version: RecordVersion,
 }
 
 impl Records {
     pub(super) async fn read(guard: &Guard, slot: &Slot) -> Result<Self> {
-        let mark = guard.lock.read_record(&slot.record).await?;
-        let (mut journal, version) = Journal::read_with_version(guard).await.unzip();
+        let progress_record = guard.lock.read_record(&slot.record).await?;
+        let (mut history, version) = HistoryRecord::read_with_version(guard).await.unzip();
         let (pause, may_read) = PauseRecord::read(guard).await?;
-        if let Some(journal) = &mut journal {
-            journal.obeys_pauses = may_read;
+        if let Some(history) = &mut history {
+            history.obeys_pauses = may_read;
         }
-        let records = Self::new(mark, journal, pause);
+        let records = Self::new(progress_record, history, pause);
         let records = records.map_err(|error: Error| error.during("beginning the job", guard.name()))?;
-        Ok(Self { journal_version: version.unwrap_or_default(), ..records })
+        Ok(Self { history_version: version.unwrap_or_default(), ..records })
     }
 
-    fn new(mark: Option<Record>, journal: Option<Journal>, pause: Option<PauseRecord>) -> Result<Self> {
+    fn new(
+        progress_record: Option<Record>,
+        history: Option<HistoryRecord>,
+        pause: Option<PauseRecord>,
+    ) -> Result<Self> {
         Ok(Self {
-            is_reset: Progress::is_reset(mark.as_ref()),
-            mark_version: Record::version_of(mark.as_ref()),
-            journal_version: RecordVersion::NONE,
-            progress: Progress::of(mark)?,
-            journal,
+            is_reset: Progress::is_reset(progress_record.as_ref()),
+            progress_version: Record::version_of(progress_record.as_ref()),
+            history_version: RecordVersion::NONE,
+            progress: Progress::of(progress_record)?,
+            history,
             pause,
         })
     }
@@ -151,8 +155,8 @@ impl Records {
     pub(super) fn verdict(&self, slot: &Slot, name: &Name, now: WallTime) -> Result<Verdict> {
         let progress = &self.progress;
         progress.check_clock(slot, name, now)?;
-        match &self.journal {
-            Some(journal) => journal.check_time_zone(progress, slot, name)?,
+        match &self.history {
+            Some(history) => history.check_time_zone(progress, slot, name)?,
             None => progress.check_time_zone(slot, name, None)?,
         }
         let attempts = progress.attempts(slot);
@@ -179,7 +183,7 @@ impl Records {
                 0 => self.before_the_schedule(slot, now).or_else(|| self.in_a_pause(slot, now)),
                 // The slot has attempts, but they were made before `Lock::forget` retired the job. Skip the slot if it
                 // began before the job's new schedule.
-                _ if slot.repeats() && self.journal.as_ref().is_some_and(|journal| journal.is_done) => {
+                _ if slot.repeats() && self.history.as_ref().is_some_and(|history| history.is_done) => {
                     self.before_the_schedule(slot, now)
                 }
                 _ => None,
@@ -193,7 +197,7 @@ impl Records {
     /// Returns the latest attempt for this slot, if the history has it.
     fn last_attempt(&self, slot: &Slot, now: WallTime) -> Option<&Run> {
         let attempt = self.progress.attempts(slot);
-        let run = self.journal.as_ref()?.find_attempt(slot, attempt, self.mark_version.token)?;
+        let run = self.history.as_ref()?.find_attempt(slot, attempt, self.progress_version.token)?;
         // Ignore a run that ended far in the future. Its time comes from a wrong clock, and must not delay the retry.
         (run.ended() <= now.system_time() + CLOCK_SKEW).then_some(run)
     }
@@ -204,11 +208,11 @@ impl Records {
             // Edits of a crontab are not recorded, but a punctual start proves that the schedule included this time.
             Origin::Cron { is_punctual: true } | Origin::Period => return None,
             Origin::Cron { is_punctual: false } => {
-                let journal = self.journal.as_ref().filter(|journal| !journal.runs.is_empty())?;
-                if journal.had_another_rule(slot, &self.progress) {
-                    journal.begins(slot, now)
+                let history = self.history.as_ref().filter(|history| !history.runs.is_empty())?;
+                if history.had_another_rule(slot, &self.progress) {
+                    history.begins(slot, now)
                 } else {
-                    journal.introduced.as_ref()?.0
+                    history.introduced.as_ref()?.0
                 }
             }
         };
@@ -223,7 +227,7 @@ impl Records {
             .as_ref()
             .filter(|record| slot.is_a_time() && record.has_ended_after(slot.start, now))?;
         let was_passed_over =
-            self.journal.as_ref().is_some_and(|known| known.is_done && known.next_slot == slot.end);
+            self.history.as_ref().is_some_and(|known| known.is_done && known.next_slot == slot.end);
         (was_passed_over || record.pause.since <= slot.start.system_time())
             .then(|| Skip::Paused(record.pause.clone()))
     }

@@ -60,13 +60,13 @@ impl Handshake<'_> {
         let mut limit = self.login().connect_timeout.saturating_mul(1 + u32::from(self.tls.is_some()));
         let (began, mut logged_in) = (Instant::now(), None);
         if let Some((user, password)) = credentials {
-            let patient = limit.max(LOGIN_TIMEOUT);
+            let long_timeout = limit.max(LOGIN_TIMEOUT);
             logged_in = self
-                .step("the login", if is_last { patient } else { limit }, self.log_in(user, password))
+                .step("the login", if is_last { long_timeout } else { limit }, self.log_in(user, password))
                 .await?;
             // Use the long timeout for the next request, because the member is alive but may be busy with other
             // clients' logins.
-            limit = patient;
+            limit = long_timeout;
         }
         let connection = Connection::new(number, self.member, &self.client, logged_in, began.elapsed());
         let expected = self.connector.members.identity();

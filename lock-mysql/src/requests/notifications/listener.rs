@@ -25,7 +25,7 @@ use crate::{
 const KEEP_OPEN: Duration = Duration::from_secs(2);
 
 /// If a read of hand-overs takes longer than this, and longer than the login, a proxy is probably holding it back.
-const READ_PATIENCE: Duration = Duration::from_millis(250);
+const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How far each read of hand-overs overlaps the previous read. A transaction reads the clock before it commits, so its
 /// hand-over can become visible with an earlier timestamp.
@@ -41,8 +41,8 @@ pub(super) struct Listener {
     connection: MySqlConnection,
     /// The lock on which this connection blocks. A second connection, the *blocker*, holds this lock.
     taken: SessionLock,
-    /// See [`READ_PATIENCE`].
-    patience: Duration,
+    /// See [`MIN_READ_TIMEOUT`].
+    read_timeout: Duration,
     /// The owners that the last read has returned, if a proxy holds back results. A request then ends as soon as it
     /// finds any other owner. That costs one more request for each hand-over, so direct connections do without it.
     known: Option<Vec<Owner>>,
@@ -57,9 +57,15 @@ impl Listener {
             .lock
             .clone()
             .ok_or_else(|| Error::new(ErrorKind::Unsupported, "MySQL refuses GET_LOCK"))?;
-        let patience = Moment::now().saturating_since(began).max(READ_PATIENCE);
+        let read_timeout = Moment::now().saturating_since(began).max(MIN_READ_TIMEOUT);
         Ok((
-            Self { lock: SessionLock::random()?, connection: connection.mysql, taken, patience, known: None },
+            Self {
+                lock: SessionLock::random()?,
+                connection: connection.mysql,
+                taken,
+                read_timeout,
+                known: None,
+            },
             blocker,
         ))
     }
@@ -143,12 +149,12 @@ impl Shared {
     async fn wait(&self, listener: &mut Listener, last_read: &mut Moment) -> Result<(), Failure> {
         let now = Moment::now();
         let lately = now.saturating_since(*last_read) + OVERLAP;
-        let Listener { lock, connection, taken, patience, known } = listener;
+        let Listener { lock, connection, taken, read_timeout, known } = listener;
         let text =
             self.statements.wait(lock, taken, lately, self.shares_exist.load(SeqCst), known.as_deref());
         let mut answers = connection.fetch_many(sqlx::raw_sql(text));
         let (mut statements, mut rows) = (0, Vec::new());
-        let mut held_back = pin!(sleep(*patience));
+        let mut held_back = pin!(sleep(*read_timeout));
         loop {
             let answer = tokio::select! {
                 biased;

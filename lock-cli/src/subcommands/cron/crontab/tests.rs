@@ -163,7 +163,7 @@ fn a_line_that_may_name_a_user_keeps_its_meaning_and_gets_a_warning() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn only_a_fallback_for_the_first_command_lets_a_line_that_may_name_a_user_run() {
+fn a_line_with_a_possible_user_column_runs_only_if_it_has_a_fallback() {
     for (command, runs) in [
         ("bin db || alert", true),
         ("bin db 2>&1 | gzip && upload||alert; tidy", true),
@@ -203,7 +203,7 @@ fn a_program_that_only_another_shell_may_find_is_not_taken_for_a_user() {
 }
 
 #[test]
-fn what_is_probably_a_mistake_gets_a_warning() {
+fn suspicious_crontab_lines_get_a_warning() {
     for (text, warning) in [
         ("MAILTO=\n@daily true\nMAILTO=me\n@daily false", "4: MAILTO is ignored"),
         ("POLYLOCK_URL=x:", "1: this variable is only for the commands"),
@@ -250,7 +250,7 @@ fn a_percent_sign_that_cuts_a_command_gets_a_warning() {
 }
 
 #[test]
-fn sound_lines_get_no_warning() {
+fn correct_crontab_lines_get_no_warning() {
     for command in [
         r#"cat - "it's (so"%Joe,%%hello"#,
         r"date +\%F >/dev/null 2>&1 # 100% sure",

@@ -25,7 +25,7 @@ fn nothing_fires_in_a_healthy_run_a_rolling_restart_an_edit_or_a_pause() {
         ));
     };
     let overlapping = "# name: long\n# polylock: --overlap\n*/5 * * * * * sleep 7\n";
-    app.reload(&(app.place.read("crontab").replace("*/5", "*/6") + overlapping));
+    app.reload(&(app.dir.read("crontab").replace("*/5", "*/6") + overlapping));
     observe(&app);
     for number in [0, 1] {
         app.stop_replica(number);
@@ -37,7 +37,7 @@ fn nothing_fires_in_a_healthy_run_a_rolling_restart_an_edit_or_a_pause() {
         app.polylock(&[action, "n"]);
         observe(&app);
     }
-    assert_eq!(app.prometheus.fired_since(start), BTreeSet::new(), "{}", app.place.read("err"));
+    assert_eq!(app.prometheus.fired_since(start), BTreeSet::new(), "{}", app.dir.read("err"));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_job_fails_and_then_the_server_dies() {
 fn a_single_run_fails() {
     let app = Deployment::start(5, "");
     app.write("fail", "");
-    wait_for(&app.place, "err", "COMMAND exited with 1");
+    wait_for(&app.dir, "err", "COMMAND exited with 1");
     app.remove("fail");
     app.prometheus.fires("JobMissed");
     app.prometheus.clears();
@@ -105,7 +105,7 @@ fn all_replicas_vanish_and_catch_up_drops_the_run() {
     app.prometheus.wait_for(&format!("(vector(time()) > {next}) % 30 > 6 < 15"));
     app.start_replicas();
     app.prometheus.scrape(&app.addresses);
-    wait_for(&app.place, "err", "it is more than 5s late");
+    wait_for(&app.dir, "err", "it is more than 5s late");
     app.prometheus.fires("JobMissed");
     app.prometheus.clears();
 }
@@ -114,7 +114,7 @@ fn all_replicas_vanish_and_catch_up_drops_the_run() {
 #[ignore = "slow: run `cargo xtask test --full`"]
 fn overlapping_runs_outlast_the_period_and_fail() {
     let app = Deployment::start(5, "--overlap");
-    let crontab = app.place.read("crontab");
+    let crontab = app.dir.read("crontab");
     app.reload(&crontab.replace(COMMAND, "sleep 7; false"));
     app.prometheus.fires("JobFailed");
     app.reload(&crontab);
@@ -174,7 +174,7 @@ fn an_edit_is_refused_and_then_a_line_is_deleted() {
 fn the_server_refuses_a_new_job_and_then_the_login() {
     let app = Deployment::start(5, "");
     app.redis.ask("ACL SETUSER default resetkeys ~polylock:{n* ~polylock:{polylock*");
-    app.reload(&(app.place.read("crontab") + "# name: other\n@yearly true"));
+    app.reload(&(app.dir.read("crontab") + "# name: other\n@yearly true"));
     app.prometheus.fires("JobUnreadable");
     app.redis.ask("ACL SETUSER default allkeys resetpass >new\r\nCLIENT KILL USER default");
     app.prometheus.fires("ScrapeFailed");
@@ -186,7 +186,7 @@ fn the_server_refuses_a_new_job_and_then_the_login() {
 #[ignore = "slow: run `cargo xtask test --full`"]
 fn the_server_loses_its_data() {
     let mut app = Deployment::start(5, "");
-    app.reload(&(app.place.read("crontab") + "# name: rare\n@monthly true"));
+    app.reload(&(app.dir.read("crontab") + "# name: rare\n@monthly true"));
     app.prometheus.wait_for("count(count_over_time(polylock_job_paused{name='rare'}[1m]) > 2) == 2");
     app.redis.ask("FLUSHALL");
     app.prometheus.fires("JobUnreadable");
@@ -219,11 +219,11 @@ fn the_file_for_the_textfile_collector_is_no_longer_updated() {
     let (app, collector) = (Deployment::start(5, ""), TcpListener::bind("127.0.0.1:0").unwrap());
     let update = || {
         app.write("new", &app.polylock(&["jobs", "--prometheus"]));
-        fs::rename(app.place.path("new"), app.place.path("metrics")).unwrap();
+        fs::rename(app.dir.path("new"), app.dir.path("metrics")).unwrap();
     };
     update();
     app.prometheus.scrape(&[collector.local_addr().unwrap().to_string()]);
-    let file = app.place.path("metrics");
+    let file = app.dir.path("metrics");
     thread::spawn(move || {
         for mut client in collector.incoming().flatten() {
             BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);

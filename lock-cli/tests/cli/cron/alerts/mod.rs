@@ -15,7 +15,7 @@ struct Deployment {
     replicas: Vec<Process>,
     prometheus: Prometheus,
     redis: Redis,
-    place: Place,
+    dir: TestDir,
     addresses: [String; 2],
 }
 
@@ -23,8 +23,8 @@ impl Deployment {
     /// Starts a deployment whose job runs every `seconds`, and waits until the job has succeeded and no alert fires.
     fn start(seconds: u32, options: &str) -> Self {
         let addresses = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-        let (prometheus, redis, place) = (Prometheus::start(&addresses), Redis::start(), Place::new());
-        let mut deployment = Self { replicas: Vec::new(), prometheus, redis, place, addresses };
+        let (prometheus, redis, dir) = (Prometheus::start(&addresses), Redis::start(), TestDir::new());
+        let mut deployment = Self { replicas: Vec::new(), prometheus, redis, dir, addresses };
         deployment.write(
             "crontab",
             &format!("# name: n\n# polylock: {options}\n*/{seconds} * * * * * {COMMAND}\n"),
@@ -41,7 +41,7 @@ impl Deployment {
 
     fn replica(&self, number: usize) -> Process {
         let flags = ["--attempts=1", "--ttl=10s", "--listen", &self.addresses[number]];
-        start(cron(&self.redis.url(), &self.place).args(flags), &self.place)
+        start(cron(&self.redis.url(), &self.dir).args(flags), &self.dir)
     }
 
     fn stop_replica(&mut self, number: usize) {
@@ -61,10 +61,10 @@ impl Deployment {
     }
 
     fn write(&self, file: &str, text: &str) {
-        fs::write(self.place.path(file), text).unwrap();
+        fs::write(self.dir.path(file), text).unwrap();
     }
 
     fn remove(&self, file: &str) {
-        fs::remove_file(self.place.path(file)).unwrap();
+        fs::remove_file(self.dir.path(file)).unwrap();
     }
 }

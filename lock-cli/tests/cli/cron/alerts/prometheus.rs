@@ -13,33 +13,33 @@ use serde_json::{Value, json};
 
 use crate::{
     cron::http,
-    support::{Place, Process, free_port},
+    support::{Process, TestDir, free_port},
 };
 
 const TIMEOUT: Duration = Duration::from_mins(4);
 
 pub(super) struct Prometheus {
     process: Process,
-    place: Place,
+    dir: TestDir,
     address: String,
 }
 
 impl Prometheus {
     pub(super) fn start(targets: &[String]) -> Self {
-        let (place, address) = (Place::new(), format!("127.0.0.1:{}", free_port()));
+        let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
         let rules =
             fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/alerts.yaml")).unwrap();
         let shorten = |line: &str| {
             if line.contains(" for: ") { line.replace('m', "s") } else { line.replace(" * 60", "") }
         };
-        fs::write(place.path("rules"), rules.lines().map(|line| shorten(line) + "\n").collect::<String>())
+        fs::write(dir.path("rules"), rules.lines().map(|line| shorten(line) + "\n").collect::<String>())
             .unwrap();
         let configuration = json!({
             "global": { "scrape_interval": "2s", "evaluation_interval": "1s" },
             "rule_files": ["rules"],
             "scrape_configs": [{ "job_name": "any", "file_sd_configs": [{ "files": ["targets.json"], "refresh_interval": "1s" }] }],
         });
-        fs::write(place.path("prometheus.yml"), configuration.to_string()).unwrap();
+        fs::write(dir.path("prometheus.yml"), configuration.to_string()).unwrap();
         let mut command = Command::new("prometheus");
         command.args([
             "--config.file=prometheus.yml",
@@ -47,16 +47,15 @@ impl Prometheus {
             "--web.listen-address",
             &address,
         ]);
-        let prometheus =
-            Self { process: Process::start(command.current_dir(place.path(""))), place, address };
+        let prometheus = Self { process: Process::start(command.current_dir(dir.path(""))), dir, address };
         prometheus.scrape(targets);
         prometheus
     }
 
     /// Replaces the targets, as service discovery would.
     pub(super) fn scrape(&self, targets: &[String]) {
-        fs::write(self.place.path("new"), json!([{ "targets": targets }]).to_string()).unwrap();
-        fs::rename(self.place.path("new"), self.place.path("targets.json")).unwrap();
+        fs::write(self.dir.path("new"), json!([{ "targets": targets }]).to_string()).unwrap();
+        fs::rename(self.dir.path("new"), self.dir.path("targets.json")).unwrap();
     }
 
     /// Waits until the alert `Polylock{name}` fires.

@@ -11,7 +11,7 @@ use super::copy::Copied;
 use crate::{
     Lock, Locks, Name, Result,
     concurrent::concurrently,
-    recipes::jobs::{stored::journal::Journal, time::slot::TIMED},
+    recipes::jobs::{stored::history_record::HistoryRecord, time::slot::TIMED},
     state::{Record, RecordVersion},
 };
 
@@ -97,5 +97,5 @@ async fn scan(source: &Locks, names: &[Name]) -> Result<HashMap<Name, Scanned>> 
 }
 
 async fn history_version(lock: &Lock) -> Result<RecordVersion> {
-    Ok(Record::version_of(lock.read_record_of(Journal::KEY).await?.as_ref()))
+    Ok(Record::version_of(lock.read_record_of(HistoryRecord::KEY).await?.as_ref()))
 }

@@ -8,8 +8,8 @@ use crate::{
     Error, ErrorKind, FencingToken, Guard, Lock, Locks, Result,
     recipes::jobs::{
         stored::{
+            history_record::HistoryRecord,
             job_index::{self, Kind},
-            journal::Journal,
             progress::Progress,
         },
         time::{slot::TIMED, wall_time::now},
@@ -70,8 +70,8 @@ impl Lock {
             Copied { records: 0, source_token: from.fencing_token(), target_token: to.fencing_token() };
         if self.engine.guarantees().records {
             copied.records = self.copy_records(keys.await?, &to).await? + self.copy_pause(&target).await?;
-            if let Some(journal) = to.lock.read_record(Journal::KEY).await? {
-                self.copy_listing(&Journal::of(Some(journal))?, &target).await?;
+            if let Some(history) = to.lock.read_record(HistoryRecord::KEY).await? {
+                self.copy_listing(&HistoryRecord::of(Some(history))?, &target).await?;
             }
             copied.records += self.copy_own_record(&to).await?;
         }
@@ -107,10 +107,10 @@ impl Lock {
         for key in keys {
             let Some(ours) = self.read_record_of(&key).await? else { continue };
             let theirs = to.lock.read_record(&key).await?;
-            let value = if key == Journal::KEY {
-                let (ours, theirs) = (Journal::of(Some(ours))?, Journal::of(theirs)?);
-                let age = |journal: &Journal| {
-                    (journal.runs.first().map(|run| run.started), journal.since.is_some())
+            let value = if key == HistoryRecord::KEY {
+                let (ours, theirs) = (HistoryRecord::of(Some(ours))?, HistoryRecord::of(theirs)?);
+                let age = |history: &HistoryRecord| {
+                    (history.runs.first().map(|run| run.started), history.since.is_some())
                 };
                 (age(&ours) > age(&theirs)).then(|| ours.for_another_server().encode().into_bytes())
             } else if key.split('/').next() == Some(TIMED) {
@@ -153,14 +153,14 @@ impl Lock {
     }
 
     /// Adds the job to the target's list of jobs, if the job is in the source's list or replicas run it on a schedule.
-    async fn copy_listing(&self, journal: &Journal, target: &Self) -> Result<()> {
+    async fn copy_listing(&self, history: &HistoryRecord, target: &Self) -> Result<()> {
         // Check the history first, which usually avoids reading the whole list of jobs. Fall back to the list, because
         // the history does not mention an entry that was added late or by a copy.
-        let was_listed = Journal::of(self.read_record_of(Journal::KEY).await?)?.listed.is_some();
-        if !was_listed && !journal.repeats && !job_index::contains(self).await? {
+        let was_listed = HistoryRecord::of(self.read_record_of(HistoryRecord::KEY).await?)?.listed.is_some();
+        if !was_listed && !history.repeats && !job_index::contains(self).await? {
             return Ok(());
         }
-        let is_keyed = journal.runs.first().is_some_and(|run| run.key.is_some());
+        let is_keyed = history.runs.first().is_some_and(|run| run.key.is_some());
         let kind = if is_keyed { Kind::Keyed } else { Kind::Scheduled };
         job_index::add(target, kind, now(&target.engine.requests)).await
     }

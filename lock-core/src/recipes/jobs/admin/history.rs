@@ -6,7 +6,7 @@ use crate::{
     recipes::jobs::{
         retry::{Retry, RetryRule},
         stored::{
-            journal::Journal,
+            history_record::HistoryRecord,
             pause_record::Pause,
             progress::{Completion, Progress},
             run::Run,
@@ -70,7 +70,7 @@ pub enum Next {
 
 impl History {
     /// The number of runs that the history keeps, which is 20.
-    pub const MAX_RUNS: usize = Journal::MAX_RUNS;
+    pub const MAX_RUNS: usize = HistoryRecord::MAX_RUNS;
 }
 
 impl Lock {
@@ -108,68 +108,68 @@ impl Lock {
     pub(crate) async fn history_and_past_times(&self) -> Result<(History, Option<Range<SystemTime>>)> {
         let in_context = |error: Error| error.during("reading the history of", self.name());
         // Read the history before the `Progress` record, so that a run that ends between the two reads shows as done.
-        let record = self.read_record_of(Journal::KEY).await?;
+        let record = self.read_record_of(HistoryRecord::KEY).await?;
         let progress = Progress::of(self.read_record_of(TIMED).await?).map_err(in_context)?;
         let holder = record.as_ref().filter(|record| record.writer_holds).map(|record| record.version.token);
-        let mut journal = Journal::of(record).map_err(in_context)?;
-        journal.catch_up(&progress);
-        for run in journal.runs.iter_mut().filter(|run| run.outcome == Outcome::Running) {
+        let mut history = HistoryRecord::of(record).map_err(in_context)?;
+        history.catch_up(&progress);
+        for run in history.runs.iter_mut().filter(|run| run.outcome == Outcome::Running) {
             if holder != Some(run.token) {
                 run.outcome = Outcome::Abandoned;
             }
         }
         let now = now(&self.engine.requests);
         // Most locks are not jobs, so skip the request for the pause if there is no history.
-        let (pause, may_read_pause) = if journal == Journal::default() {
+        let (pause, may_read_pause) = if history == HistoryRecord::default() {
             (None, true)
         } else {
             self.read_pause_and_permission().await?
         };
-        let past_times = past_times(&journal, pause.as_ref().map(|record| &record.pause));
+        let past_times = past_times(&history, pause.as_ref().map(|record| &record.pause));
         let pause = pause.and_then(|record| record.at(now));
-        let (next, retry_at) = next(&journal, now.system_time());
+        let (next, retry_at) = next(&history, now.system_time());
         // Without a retry delay, each replica makes only one attempt, so only a new replica would try this slot again.
         let (next, attempt_of_new_replica) = match next {
-            Some(Next::Attempt { number: number @ 2.., .. }) if journal.repeats && retry_at.is_none() => {
-                (journal.next_slot.map(WallTime::system_time).map(Next::At), Some(number))
+            Some(Next::Attempt { number: number @ 2.., .. }) if history.repeats && retry_at.is_none() => {
+                (history.next_slot.map(WallTime::system_time).map(Next::At), Some(number))
             }
             next => (next, None),
         };
         let next_at =
             if let Some(Next::At(at)) = next { at } else { retry_at.unwrap_or_else(|| now.system_time()) };
         let is_stopped = pause.as_ref().is_some_and(|pause| pause.until.is_none_or(|until| next_at < until));
-        let schedule = journal.present_rule().map(String::from);
-        let history = History {
-            ignores_pauses: !journal.runs.is_empty() && !journal.obeys_pauses,
-            time_zone: journal.time_zone.or(progress.time_zone).filter(|_| schedule.is_some()),
+        let schedule = history.present_rule().map(String::from);
+        let shown = History {
+            ignores_pauses: !history.runs.is_empty() && !history.obeys_pauses,
+            time_zone: history.time_zone.or(progress.time_zone).filter(|_| schedule.is_some()),
             schedule,
-            runs: journal.runs,
-            last_done: journal.last_done,
+            runs: history.runs,
+            last_done: history.last_done,
             next: next.filter(|_| !is_stopped),
-            repeats: journal.repeats,
+            repeats: history.repeats,
             retry_at: retry_at.filter(|_| !is_stopped),
             attempt_of_new_replica: attempt_of_new_replica.filter(|_| pause.is_none()),
             pause,
             is_pause_unknown: !may_read_pause,
         };
-        Ok((history, past_times))
+        Ok((shown, past_times))
     }
 }
 
 /// Returns the span in which every scheduled time should have a run. `last_pause` may have ended already.
-fn past_times(journal: &Journal, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
-    let scheduled = journal.introduced.as_ref().map(|(since, _)| *since).or(journal.since)?.system_time();
+fn past_times(history: &HistoryRecord, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
+    let scheduled = history.introduced.as_ref().map(|(since, _)| *since).or(history.since)?.system_time();
     let resumed = last_pause.map_or(Some(scheduled), |pause| pause.until)?;
-    Some(scheduled.max(resumed)..journal.next_slot?.system_time())
+    Some(scheduled.max(resumed)..history.next_slot?.system_time())
 }
 
 /// Returns when the job is next due, and the time of its retry if that is delayed.
-fn next(journal: &Journal, now: SystemTime) -> (Option<Next>, Option<SystemTime>) {
-    let next_slot = journal.next_slot.map(WallTime::system_time);
-    let ended = journal.runs.first().filter(|run| run.outcome != Outcome::Running);
-    let is_open = !journal.is_done && ended.is_some() && next_slot.is_none_or(|next_slot| now < next_slot);
-    let attempt = Next::Attempt { number: journal.attempts.saturating_add(1), of: journal.max_attempts };
-    match RetryRule::recorded_in(journal).after(journal.attempts, ended) {
+fn next(history: &HistoryRecord, now: SystemTime) -> (Option<Next>, Option<SystemTime>) {
+    let next_slot = history.next_slot.map(WallTime::system_time);
+    let ended = history.runs.first().filter(|run| run.outcome != Outcome::Running);
+    let is_open = !history.is_done && ended.is_some() && next_slot.is_none_or(|next_slot| now < next_slot);
+    let attempt = Next::Attempt { number: history.attempts.saturating_add(1), of: history.max_attempts };
+    match RetryRule::recorded_in(history).after(history.attempts, ended) {
         Retry::WithoutDelay if is_open => (Some(attempt), None),
         Retry::At(at) if is_open => (Some(attempt), Some(at)),
         _ => (next_slot.map(Next::At), None),

@@ -2,7 +2,7 @@
 
 use crate::{
     Error, Guard, Lock, Locks, Name, Result,
-    recipes::jobs::stored::{job_index, journal::Journal},
+    recipes::jobs::stored::{history_record::HistoryRecord, job_index},
 };
 
 impl Locks {
@@ -48,11 +48,11 @@ impl Lock {
                 Error::invalid_input("the guard belongs to another lock").during("forgetting", self.name())
             );
         }
-        if let Some(mut journal) = Journal::read(guard).await {
-            let before = journal.clone();
-            journal.retire();
-            if journal != before {
-                guard.write_record_of(Journal::KEY, journal.encode()).await?;
+        if let Some(mut history) = HistoryRecord::read(guard).await {
+            let before = history.clone();
+            history.retire();
+            if history != before {
+                guard.write_record_of(HistoryRecord::KEY, history.encode()).await?;
             }
         }
         job_index::remove(self).await

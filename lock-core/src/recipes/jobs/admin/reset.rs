@@ -4,7 +4,7 @@ use crate::{
     Guard, Result,
     recipes::jobs::{
         stored::{
-            journal::Journal,
+            history_record::HistoryRecord,
             progress::{Completion, Progress},
         },
         time::{
@@ -51,9 +51,9 @@ impl Guard {
             return Ok(None);
         }
         self.write_record_of(&slot.record, Progress::default().to_string()).await?;
-        if let Some(mut journal) = Journal::read(self).await {
-            journal.reset(slot, now(&self.lock.requests));
-            journal.write(self).await;
+        if let Some(mut history) = HistoryRecord::read(self).await {
+            history.reset(slot, now(&self.lock.requests));
+            history.write(self).await;
         }
         let completed = progress.completed.as_ref().map(|completed| completed.slot);
         let latest = completed.max(progress.started.as_ref().map(|started| started.slot));

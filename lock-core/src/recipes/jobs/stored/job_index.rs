@@ -144,7 +144,7 @@ pub(crate) fn is_fresh(listed: WallTime, now: WallTime) -> bool {
 async fn add_to(index: &Lock, most: usize, name: &Name, now: WallTime) -> Result<bool> {
     let mut pages = read(index).await?;
     // Skip the write if the name has a fresh entry. An earlier run may have added the entry too late to note it in the
-    // job's journal.
+    // job's history.
     if pages.iter().flatten().any(|(at, listed)| listed == name && is_fresh(*at, now)) {
         return Ok(true);
     }

@@ -1,8 +1,8 @@
 //! The records of a job, and their formats. Every release of polylock must be able to read the records of every other
 //! release.
 
+pub(super) mod history_record;
 pub(crate) mod job_index;
-pub(super) mod journal;
 pub(super) mod pause_record;
 pub(super) mod progress;
 pub(super) mod run;

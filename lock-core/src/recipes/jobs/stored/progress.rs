@@ -38,11 +38,11 @@ impl fmt::Display for Completion {
     }
 }
 
-/// A job's *mark*: the record of the last slot that was started and the last slot that was completed.
+/// A job's progress: the record of the last slot that was started and the last slot that was completed.
 ///
 /// The value of the record is a line: `polylock-once 1`, the time zone, the last completed slot with who completed it
 /// and when, and the last started slot with the number of attempts. `-` stands for a missing value. Earlier releases
-/// refuse a line with other fields, so everything else is in the [`Journal`](super::journal::Journal).
+/// refuse a line with other fields, so everything else is in the [`HistoryRecord`](super::history_record::HistoryRecord).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) time_zone: Option<String>,

@@ -9,7 +9,7 @@ use crate::{
     Result,
     recipes::jobs::{
         MESSAGES,
-        stored::{journal::Journal, progress::Progress},
+        stored::{history_record::HistoryRecord, progress::Progress},
         time::{
             slot::{Slot, TIMED},
             wall_time::{WallTime, shown},
@@ -26,47 +26,47 @@ impl Ticker {
     pub(super) async fn recorded_since(&self, slot: &Slot) -> Result<WallTime> {
         loop {
             let progress = Progress::of(self.lock.read_record_of(TIMED).await?)?;
-            // If the journal cannot be parsed, fall back to the ticker's start time. A job must run even if another
-            // program has written its journal.
-            let Ok(journal) = Journal::of(self.lock.read_record_of(Journal::KEY).await?) else {
+            // If the history cannot be parsed, fall back to the ticker's start time. A job must run even if another
+            // program has written its history.
+            let Ok(history) = HistoryRecord::of(self.lock.read_record_of(HistoryRecord::KEY).await?) else {
                 return Ok(self.since);
             };
-            if let Some(since) = journal.rule_since(slot, &progress) {
+            if let Some(since) = history.rule_since(slot, &progress) {
                 return Ok(since);
             }
             let Some(guard) = self.lock.acquire_within(LOCK_WAIT).await? else { continue };
             let progress = Progress::of(guard.lock.read_record(TIMED).await?)?;
-            let mut journal = Journal::of(guard.lock.read_record(Journal::KEY).await?)?;
-            let recorded = journal.rule_since(slot, &progress);
-            let since = recorded.unwrap_or_else(|| journal.begins(slot, self.since));
+            let mut history = HistoryRecord::of(guard.lock.read_record(HistoryRecord::KEY).await?)?;
+            let recorded = history.rule_since(slot, &progress);
+            let since = recorded.unwrap_or_else(|| history.begins(slot, self.since));
             if recorded.is_none() {
-                self.introduce(&mut journal, &progress, slot, since);
-                journal.keep_listed(&self.lock, slot, self.since).await;
-                guard.write_record_of(Journal::KEY, journal.encode()).await?;
+                self.introduce(&mut history, &progress, slot, since);
+                history.keep_listed(&self.lock, slot, self.since).await;
+                guard.write_record_of(HistoryRecord::KEY, history.encode()).await?;
             }
             guard.release_or_warn().await;
             return Ok(since);
         }
     }
 
-    /// Records a new schedule in the journal. A time that was due under the old schedule stays due only if the new
+    /// Records a new schedule in the history. A time that was due under the old schedule stays due only if the new
     /// schedule includes it.
-    fn introduce(&self, journal: &mut Journal, progress: &Progress, slot: &Slot, since: WallTime) {
-        journal.catch_up(progress);
-        let unfinished = progress.started.as_ref().filter(|_| !journal.is_done).map(|started| started.slot);
-        let owed = journal.next_slot.filter(|next| *next <= self.since).or(unfinished);
+    fn introduce(&self, history: &mut HistoryRecord, progress: &Progress, slot: &Slot, since: WallTime) {
+        history.catch_up(progress);
+        let unfinished = progress.started.as_ref().filter(|_| !history.is_done).map(|started| started.slot);
+        let owed = history.next_slot.filter(|next| *next <= self.since).or(unfinished);
         if let Some(owed) = owed.filter(|owed| *owed != slot.start) {
             let owed = shown(owed);
             warn!(target: MESSAGES, name = %self.lock.name(), "the job was not completed for {owed}, and now has a new schedule");
         }
-        if journal.since.is_none() {
-            journal.plan(slot, since);
+        if history.since.is_none() {
+            history.plan(slot, since);
         }
-        journal.introduce(slot, since);
+        history.introduce(slot, since);
         match owed {
-            Some(owed) if owed == slot.start && unfinished == Some(owed) => journal.next_slot = slot.end,
+            Some(owed) if owed == slot.start && unfinished == Some(owed) => history.next_slot = slot.end,
             Some(owed) if owed == slot.start => {}
-            _ => journal.pass_over(slot),
+            _ => history.pass_over(slot),
         }
     }
 }

@@ -12,7 +12,7 @@ use super::{
     MESSAGES,
     job::Job,
     once::Once,
-    stored::{journal::Journal, progress::Progress, run::MIN_DELAY},
+    stored::{history_record::HistoryRecord, progress::Progress, run::MIN_DELAY},
     time::{
         schedule::Schedule,
         slot::{Origin, Slot, TIMED},
@@ -201,8 +201,9 @@ impl Ticker {
     /// Dropping the future has no effect.
     pub async fn dry_run(&self) -> Result<(Slot, Verdict)> {
         let (slot, progress) = (self.slot()?, Progress::of(self.lock.read_record_of(TIMED).await?)?);
-        let journal = Journal::of(self.lock.read_record_of(Journal::KEY).await?).unwrap_or_default();
-        let since = journal.rule_since(&slot, &progress).unwrap_or_else(|| journal.begins(&slot, self.since));
+        let history =
+            HistoryRecord::of(self.lock.read_record_of(HistoryRecord::KEY).await?).unwrap_or_default();
+        let since = history.rule_since(&slot, &progress).unwrap_or_else(|| history.begins(&slot, self.since));
         let slot = Slot { origin: self.origin(since), ..slot };
         self.lock.dry_run(&slot).await.map(|verdict| (slot, verdict))
     }
@@ -308,9 +309,9 @@ impl Ticker {
     /// retry or a reset.
     async fn due_again(&mut self, slot: &Slot) -> Option<WallTime> {
         let look = async {
-            let Some(mark) = self.lock.read_record_of(TIMED).await? else { return Ok(None) };
-            let (version, is_reset) = (mark.version, Progress::is_reset(Some(&mark)));
-            let progress = Progress::of(Some(mark))?;
+            let Some(progress_record) = self.lock.read_record_of(TIMED).await? else { return Ok(None) };
+            let (version, is_reset) = (progress_record.version, Progress::is_reset(Some(&progress_record)));
+            let progress = Progress::of(Some(progress_record))?;
             // Look for an unfinished attempt even if this ticker never returned the slot, because the attempt may have
             // begun under an earlier schedule.
             let is_unfinished = progress.attempts(slot) > 0 && progress.completion(slot).is_none();

@@ -23,11 +23,11 @@ const SHORT_KEY: usize = 32;
 
 /// The record behind a job's [`History`].
 ///
-/// Only [`Progress`] decides whether a job is done, so a job runs even if its journal cannot be written.
+/// Only [`Progress`] decides whether a job is done, so a job runs even if its history cannot be written.
 ///
 /// After `polylock-runs 1`, each line begins with a keyword. Readers skip lines that they do not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Journal {
+pub(crate) struct HistoryRecord {
     /// When the job first became known, or returned after it was forgotten.
     pub(crate) since: Option<WallTime>,
     /// When the job's name was last written to the [list of jobs](job_index).
@@ -55,13 +55,13 @@ pub(crate) struct Journal {
     pub(crate) is_done: bool,
 }
 
-impl Journal {
+impl HistoryRecord {
     pub(crate) const KEY: &str = "runs";
     pub(crate) const MAX_RUNS: usize = 20;
 
     pub(crate) fn of(record: Option<Record>) -> Result<Self> {
-        let mut journal = Self::default();
-        let Some(record) = record else { return Ok(journal) };
+        let mut history = Self::default();
+        let Some(record) = record else { return Ok(history) };
         let text = String::from_utf8_lossy(&record.value);
         let mut lines = text.split('\n');
         if lines.next() != Some(FORMAT) {
@@ -70,28 +70,28 @@ impl Journal {
         }
         for (word, value) in lines.filter_map(|line| line.split_once(' ')) {
             match word {
-                "since" => journal.since = value.parse().ok(),
-                "listed" => journal.listed = value.parse().ok(),
-                "marked" => journal.marked = value.parse().ok(),
-                "introduced" => journal.introduced = parse_introduction(value),
-                "rule" => journal.rule = Some(value.into()),
-                "zone" => journal.time_zone = Some(value.into()),
-                "retry" => journal.retry_after = value.parse().ok().map(Duration::from_millis),
-                "pauses" => journal.obeys_pauses = value == "obeyed",
-                "timer" => journal.repeats = value == "own",
-                "next" => journal.next_slot = value.parse().ok(),
-                "attempts" => journal.attempts = value.parse().unwrap_or(0),
-                "most" => journal.max_attempts = value.parse().ok(),
-                "state" => journal.is_done = value == "done",
-                "done" => journal.last_done = parse_completion(value),
-                "run" => journal.runs.extend(parse_run(value)),
+                "since" => history.since = value.parse().ok(),
+                "listed" => history.listed = value.parse().ok(),
+                "marked" => history.marked = value.parse().ok(),
+                "introduced" => history.introduced = parse_introduction(value),
+                "rule" => history.rule = Some(value.into()),
+                "zone" => history.time_zone = Some(value.into()),
+                "retry" => history.retry_after = value.parse().ok().map(Duration::from_millis),
+                "pauses" => history.obeys_pauses = value == "obeyed",
+                "timer" => history.repeats = value == "own",
+                "next" => history.next_slot = value.parse().ok(),
+                "attempts" => history.attempts = value.parse().unwrap_or(0),
+                "most" => history.max_attempts = value.parse().ok(),
+                "state" => history.is_done = value == "done",
+                "done" => history.last_done = parse_completion(value),
+                "run" => history.runs.extend(parse_run(value)),
                 _ => {}
             }
         }
-        Ok(journal)
+        Ok(history)
     }
 
-    /// Reads the journal. Returns `None` if the record cannot be read, in which case the caller must not overwrite it.
+    /// Reads the history. Returns `None` if the record cannot be read, in which case the caller must not overwrite it.
     pub(crate) async fn read(guard: &Guard) -> Option<Self> {
         Some(Self::read_with_version(guard).await?.0)
     }
@@ -102,8 +102,8 @@ impl Journal {
             let version = Record::version_of(record.as_ref());
             Ok((Self::of(record)?, version))
         };
-        let journal = guard.lock.read_record(Self::KEY).await.and_then(parse);
-        journal
+        let history = guard.lock.read_record(Self::KEY).await.and_then(parse);
+        history
             .inspect_err(|error| warn!(name = %guard.name(), %error, "could not read the job's history"))
             .ok()
     }
@@ -118,14 +118,14 @@ impl Journal {
         text
     }
 
-    /// Writes the journal to the server. If that fails, logs the error and returns `false`.
+    /// Writes the history to the server. If that fails, logs the error and returns `false`.
     pub(crate) async fn write(&self, guard: &Guard) -> bool {
         let written = guard.write_record_of(Self::KEY, self.encode()).await;
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
     /// Returns the period or cron expression of the latest attempt in `progress`, or `None` if that attempt came from a
-    /// release of polylock that kept no journal.
+    /// release of polylock that kept no history.
     fn rule_of(&self, progress: &Progress) -> Option<&str> {
         let (run, started) = (self.runs.first()?, progress.started.as_ref()?);
         self.rule.as_deref().filter(|_| run.slot == Some(started.slot.system_time()))
@@ -194,7 +194,7 @@ impl Journal {
         }
     }
 
-    /// Returns the run with this attempt number for a slot that is not done, whose mark was written under `token`.
+    /// Returns the run with this attempt number for a slot that is not done, whose progress was written under `token`.
     ///
     /// Shortened keys can be equal, so only the token identifies a run. The runs of a copied job have no tokens, but
     /// a success certainly belongs to another key.
@@ -215,7 +215,7 @@ impl Journal {
         Self { listed: None, ..self }
     }
 
-    /// Adds a completion that is in `progress` but missing from the journal. Such a completion comes from an earlier
+    /// Adds a completion that is in `progress` but missing from the history. Such a completion comes from an earlier
     /// release, or from a process that was killed between writing the two records.
     pub(crate) fn catch_up(&mut self, progress: &Progress) {
         let Some(completed) = progress.completed.as_ref().filter(|done| Some(done.at) != self.marked) else {
@@ -314,7 +314,7 @@ impl Journal {
         }
     }
 
-    /// Updates the journal after this slot's `Progress` record has been reset, and discards times that came from a
+    /// Updates the history after this slot's `Progress` record has been reset, and discards times that came from a
     /// clock that is ahead.
     pub(crate) fn reset(&mut self, slot: &Slot, now: WallTime) {
         let is_ahead = |at| at > now.system_time() + CLOCK_SKEW;
@@ -367,7 +367,7 @@ fn parse_run(text: &str) -> Option<Run> {
     })
 }
 
-impl fmt::Display for Journal {
+impl fmt::Display for HistoryRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{FORMAT}\nstate {}", if self.is_done { "done" } else { "due" })?;
         for (word, number) in [
@@ -418,15 +418,15 @@ mod tests {
     use super::*;
     use crate::recipes::jobs::admin::history::History;
 
-    fn parse(text: &str) -> Result<Journal> {
-        Journal::of(Some(Record::new(text, RecordVersion::NONE, false)))
+    fn parse(text: &str) -> Result<HistoryRecord> {
+        HistoryRecord::of(Some(Record::new(text, RecordVersion::NONE, false)))
     }
 
     #[test]
-    fn the_longest_journal_fits_into_a_record() {
+    fn the_longest_history_fits_into_a_record() {
         let latest = WallTime::from_millis(9_999_999_999_999);
         let (at, by) = (Some(latest), "x".repeat(64));
-        let mut journal = Journal {
+        let mut history = HistoryRecord {
             since: at,
             listed: at,
             marked: at,
@@ -444,7 +444,7 @@ mod tests {
             is_done: true,
         };
         for _ in 0..30 {
-            journal.push(Run {
+            history.push(Run {
                 by: by.clone(),
                 started: latest.system_time(),
                 took: Some(Record::LIFETIME),
@@ -455,33 +455,33 @@ mod tests {
                 token: u64::MAX,
             });
         }
-        let text = journal.encode();
+        let text = history.encode();
         assert!(text.len() <= Record::MAX_LEN, "{}", text.len());
-        assert_eq!(journal.runs.len(), History::MAX_RUNS);
-        let short_rule = Journal { introduced: None, rule: Some("@daily".into()), ..journal.clone() };
+        assert_eq!(history.runs.len(), History::MAX_RUNS);
+        let short_rule = HistoryRecord { introduced: None, rule: Some("@daily".into()), ..history.clone() };
         assert_eq!(parse(&short_rule.encode()).unwrap(), short_rule);
-        journal.runs.truncate(History::MAX_RUNS - 2);
-        assert_eq!(parse(&text).unwrap(), journal);
+        history.runs.truncate(History::MAX_RUNS - 2);
+        assert_eq!(parse(&text).unwrap(), history);
     }
 
     #[test]
     fn unknown_lines_are_skipped_and_unknown_formats_refused() {
-        let journal = parse("polylock-runs 1\nlater 7\nrun 5 - paused 1 9 a:1 0\nrun x").unwrap();
-        assert_eq!(journal.runs.iter().map(|run| run.outcome).collect::<Vec<_>>(), [Outcome::Failed(None)]);
+        let history = parse("polylock-runs 1\nlater 7\nrun 5 - paused 1 9 a:1 0\nrun x").unwrap();
+        assert_eq!(history.runs.iter().map(|run| run.outcome).collect::<Vec<_>>(), [Outcome::Failed(None)]);
         assert_eq!(parse("polylock-runs 2\n").unwrap_err().kind(), ErrorKind::ForeignData);
     }
 
     #[test]
     fn a_completion_that_only_the_mark_knows_is_added_once() {
-        let mut journal = parse("polylock-runs 1\nrun 1500 - running 1 9 a:1 1000").unwrap();
+        let mut history = parse("polylock-runs 1\nrun 1500 - running 1 9 a:1 1000").unwrap();
         let mut progress = Progress::default();
         for (start, by) in [(1000, "a:1"), (2000, "old:2")] {
             let [start, done, end] = [start, start + 700, start + 1000].map(WallTime::from_millis);
             progress.complete(&Slot::of_times(start, end), by, done);
-            journal.catch_up(&progress);
-            journal.catch_up(&progress);
+            history.catch_up(&progress);
+            history.catch_up(&progress);
         }
-        let runs: Vec<_> = journal.runs.iter().map(|run| (&*run.by, run.outcome, run.took)).collect();
+        let runs: Vec<_> = history.runs.iter().map(|run| (&*run.by, run.outcome, run.took)).collect();
         assert_eq!(
             runs,
             [("old:2", Outcome::Done, None), ("a:1", Outcome::Done, Some(Duration::from_millis(200)))]
