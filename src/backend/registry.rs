@@ -1,6 +1,6 @@
 //! Finds the driver of a URL.
 
-use super::{Driver, Mutex, Url, drivers, suggestion::suggestion};
+use super::{Driver, FEATURES, Mutex, Url, drivers, suggestion::suggestion};
 use crate::{Error, ErrorKind, Result};
 
 static REGISTERED: Mutex<Vec<&'static Driver>> = Mutex::new(Vec::new());
@@ -63,61 +63,6 @@ pub(crate) fn is_memory(url: &Url) -> bool {
 fn available() -> Vec<&'static Driver> {
     REGISTERED.lock().iter().copied().chain(drivers()).collect()
 }
-
-/// All schemes, and the Cargo feature of each.
-const FEATURES: &[(&str, &str)] = &[
-    ("file", "file"),
-    ("memory", "memory"),
-    ("redis", "redis"),
-    ("rediss", "redis"),
-    ("redis-sentinel", "redis"),
-    ("rediss-sentinel", "redis"),
-    ("redis-cluster", "redis"),
-    ("redis-quorum", "redis"),
-    ("rediss-quorum", "redis"),
-    ("rediss-cluster", "redis"),
-    ("valkey", "redis"),
-    ("valkeys", "redis"),
-    ("unix", "redis"),
-    ("redis+unix", "redis"),
-    ("valkey+unix", "redis"),
-    ("redis+socket", "redis"),
-    ("rediscache", "redis"),
-    ("redis+sentinel", "redis"),
-    ("rediss+sentinel", "redis"),
-    ("etcd", "etcd"),
-    ("etcds", "etcd"),
-    ("http", "etcd"),
-    ("https", "etcd"),
-    ("zookeeper", "zookeeper"),
-    ("zookeepers", "zookeeper"),
-    ("zk", "zookeeper"),
-    ("mysql", "mysql"),
-    ("mariadb", "mysql"),
-    ("mysql2", "mysql"),
-    ("trilogy", "mysql"),
-    ("mysqlgis", "mysql"),
-    ("mysql-connector", "mysql"),
-    ("mariadb+mariadbconnector", "mysql"),
-    ("mariadb+pymysql", "mysql"),
-    ("mysql+aiomysql", "mysql"),
-    ("mysql+asyncmy", "mysql"),
-    ("mysql+mysqlconnector", "mysql"),
-    ("mysql+mysqldb", "mysql"),
-    ("mysql+pymysql", "mysql"),
-    ("postgres", "postgres"),
-    ("postgresql", "postgres"),
-    ("postgis", "postgres"),
-    ("psql", "postgres"),
-    ("pgsql", "postgres"),
-    ("postgresql+asyncpg", "postgres"),
-    ("postgresql+pg8000", "postgres"),
-    ("postgresql+psycopg", "postgres"),
-    ("postgresql+psycopg2", "postgres"),
-    ("memcached", "memcached"),
-    ("kubernetes", "kubernetes"),
-    ("s3", "s3"),
-];
 
 fn unknown(scheme: &str) -> Error {
     if scheme == "withheld" {
@@ -261,20 +206,8 @@ mod tests {
         assert!(!text.contains("s3cr3t"), "{text}");
     }
 
-    #[cfg(not(any(
-        feature = "etcd",
-        feature = "file",
-        feature = "kubernetes",
-        feature = "memcached",
-        feature = "memory",
-        feature = "mysql",
-        feature = "postgres",
-        feature = "redis",
-        feature = "s3",
-        feature = "zookeeper"
-    )))]
     #[test]
-    fn a_build_without_backends_says_so() {
-        assert!(text("file:///tmp").ends_with("This build supports: none"));
+    fn only_a_build_without_backends_says_that_it_has_none() {
+        assert_eq!(text("carrier-pigeon://coop").contains("This build supports: none"), drivers().is_empty());
     }
 }

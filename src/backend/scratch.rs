@@ -1,4 +1,4 @@
-use super::{Scratch, driver_for, registry::is_registered};
+use super::{DRIVERS, SCRATCHES, Scratch, driver_for, registry::is_registered};
 use crate::{Error, ErrorKind, Result};
 
 /// Chooses a temporary namespace on the server of a URL, without contacting the server.
@@ -24,35 +24,14 @@ use crate::{Error, ErrorKind, Result};
 ///   For a backend of your own, use [`Scratch::new`].
 pub fn scratch(url: &str) -> Result<Scratch> {
     let driver = driver_for(url)?;
-    let unsupported = || {
-        let text = format!(
-            "the backend {:?} is not built in, so its scratch namespaces need `Scratch::new`",
-            driver.name
-        );
-        Err(Error::new(ErrorKind::Unsupported, text))
-    };
-    match driver.name {
-        _ if is_registered(driver) => unsupported(),
-        #[cfg(feature = "file")]
-        "file" => super::file::scratch(url),
-        #[cfg(feature = "memory")]
-        "memory" => super::memory::scratch(url),
-        #[cfg(feature = "redis")]
-        "redis" => super::redis::scratch(url),
-        #[cfg(feature = "etcd")]
-        "etcd" => super::etcd::scratch(url),
-        #[cfg(feature = "zookeeper")]
-        "zookeeper" => super::zookeeper::scratch(url),
-        #[cfg(feature = "mysql")]
-        "mysql" => super::mysql::scratch(url),
-        #[cfg(feature = "postgres")]
-        "postgres" => super::postgres::scratch(url),
-        #[cfg(feature = "memcached")]
-        "memcached" => super::memcached::scratch(url),
-        #[cfg(feature = "kubernetes")]
-        "kubernetes" => super::kubernetes::scratch(url),
-        #[cfg(feature = "s3")]
-        "s3" => super::s3::scratch(url),
-        _ => unsupported(),
+    match DRIVERS.iter().zip(SCRATCHES).find(|(built_in, _)| built_in.name == driver.name) {
+        Some((_, scratch)) if !is_registered(driver) => scratch(url),
+        _ => {
+            let name = driver.name;
+            let text = format!(
+                "the backend {name:?} is not built in, so its scratch namespaces need `Scratch::new`"
+            );
+            Err(Error::new(ErrorKind::Unsupported, text))
+        }
     }
 }

@@ -4,25 +4,32 @@ use std::{path::PathBuf, process::Command};
 
 use lock_conformance::{
     Server,
-    servers::{Directory, Etcd, Memcached, Mysql, Postgres, Redis, ZooKeeper},
+    servers::{
+        Directory, Etcd, Redis, ZooKeeper,
+        list::{DefaultServer, FROM_CONDA_FORGE, FROM_DEBIAN},
+    },
 };
 
-fn servers_of_debian() -> Vec<Box<dyn Server>> {
-    vec![
-        Box::new(Directory::new("file").unwrap()),
-        Box::new(Redis::start(&[]).unwrap()),
-        Box::new(Etcd::start().unwrap()),
-        Box::new(ZooKeeper::start().unwrap()),
-        Box::new(Mysql::mariadb(&[]).unwrap()),
-        Box::new(Postgres::start(&[]).unwrap()),
-        Box::new(Memcached::start().unwrap()),
-    ]
+fn start<'a>(servers: impl IntoIterator<Item = &'a DefaultServer>) -> Vec<Box<dyn Server>> {
+    servers.into_iter().map(|server| (server.start)().unwrap()).collect()
+}
+
+#[test]
+fn every_backend_with_a_server_is_listed() {
+    let listed = || FROM_DEBIAN.iter().chain(FROM_CONDA_FORGE).map(|server| server.backend).chain(["memory"]);
+    for driver in polylock::backend::drivers() {
+        assert!(
+            listed().any(|name| name == driver.name),
+            "add {} to conformance/src/servers/list.rs",
+            driver.name
+        );
+    }
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_guarded_job_runs_unchanged_on_every_backend_of_debian() {
-    let servers = servers_of_debian();
+    let servers = start(FROM_DEBIAN);
     let urls = servers.iter().map(|server| server.url(None)).chain(["memory:".into()]);
     urls.for_each(|url| runs_on(&url));
 }
@@ -73,17 +80,13 @@ mod s3 {
 }
 
 mod full {
-    use lock_conformance::servers::{Kubernetes, Minio};
-
     use super::*;
 
     #[test]
     #[ignore = "needs the Python package: run `cargo xtask test --full=forks`"]
     fn a_forked_python_process_gets_a_lock_or_a_clear_error() {
         let python = std::env::var_os("POLYLOCK_PYTHON").unwrap();
-        let mut servers = servers_of_debian();
-        servers.push(Box::new(Kubernetes::start().unwrap()));
-        servers.push(Box::new(Minio::start().unwrap()));
+        let servers = start(FROM_DEBIAN.iter().chain(FROM_CONDA_FORGE));
         for url in servers.iter().map(|server| server.url(None)).chain(["memory:".into()]) {
             let output = Command::new(&python).args(["-c", include_str!("fork.py"), &url]).output().unwrap();
             let said = String::from_utf8_lossy(&output.stdout);

@@ -201,17 +201,8 @@ fn is_tested(driver: &Driver, promise: Promise) -> bool {
 
 /// Returns the faults that the conformance suite can cause on the backend's server.
 fn offers(backend: &str) -> &'static [Need] {
-    match backend {
-        "redis" => servers::Redis::OFFERS,
-        "etcd" => servers::Etcd::OFFERS,
-        "zookeeper" => servers::ZooKeeper::OFFERS,
-        "mysql" => servers::Mysql::OFFERS,
-        "postgres" => servers::Postgres::OFFERS,
-        "memcached" => servers::Memcached::OFFERS,
-        "kubernetes" => servers::Kubernetes::OFFERS,
-        "s3" => servers::Minio::OFFERS,
-        _ => &[],
-    }
+    let mut servers = servers::list::FROM_DEBIAN.iter().chain(servers::list::FROM_CONDA_FORGE);
+    servers.find(|server| server.backend == backend).map_or(&[], |server| server.offers)
 }
 
 /// Returns `true` if the function is a test that `cargo xtask test` runs, with or without `--full`.

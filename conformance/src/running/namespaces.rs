@@ -67,12 +67,7 @@ impl Namespace {
     /// Tests the permission to delete, which some servers check only if there is something to delete. Call this right
     /// after the first lock, so that little data remains if the permission is missing.
     pub(super) async fn try_removal(&self) -> Result<()> {
-        let permission = match self.driver().name {
-            "kubernetes" => "the verb `delete`",
-            "s3" => "`s3:DeleteObject`",
-            "zookeeper" => "`DELETE` on the URL's path",
-            _ => return Ok(()),
-        };
+        let Some(permission) = lock_core::__private::delete_permission(self.driver()) else { return Ok(()) };
         // Report any failure as a denial. That is the likely cause, because the server has just granted a lock, but S3
         // does not always say so.
         let explain =

@@ -7,6 +7,8 @@ mod etcd;
 mod family;
 mod garage;
 mod kubernetes;
+#[doc(hidden)]
+pub mod list;
 mod memcached;
 mod minio;
 mod mysql;
