@@ -6,9 +6,9 @@ use hyper::{
 };
 use kube::client::Body;
 use lock_core::{
-    __private::{Logins, round_trip_time_left, with_retry_after},
+    __private::{Logins, Retries, with_retry_after},
     Error, ErrorKind, Result,
-    backend::round_trip_done,
+    backend::{Moment, round_trip_done},
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -80,8 +80,11 @@ impl Api {
             let sent = Instant::now();
             let answer = Answer::read(self.send(method.clone(), path, body).await?).await?;
             let Some(delay) = answer.retry_after.filter(|_| retries < MAX_RETRIES) else { return Ok(answer) };
-            let time_left =
-                round_trip_time_left().unwrap_or_else(|| self.time_limit.saturating_sub(began.elapsed()));
+            let time_left = match Retries::current() {
+                Retries::Until(end) => end.saturating_since(Moment::now()),
+                Retries::Unspecified => self.time_limit.saturating_sub(began.elapsed()),
+                Retries::Urgent => Duration::ZERO,
+            };
             if delay + sent.elapsed() >= time_left {
                 return Ok(answer);
             }

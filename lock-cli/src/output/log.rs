@@ -15,7 +15,7 @@ pub(crate) const MESSAGES: &str = "polylock::command";
 pub(crate) const RUNS: &str = "polylock::runs";
 
 /// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each
-/// other, that logins are refused, that a job is left out or is missing from the list of jobs, that a listing is
+/// other, that logins are refused or throttled, that a job is left out or is missing from the list of jobs, that a listing is
 /// incomplete, that new tables stop replication, or that a duration is longer than intended.
 const IMPORTANT: [&str; 5] =
     ["polylock::url", "polylock::jobs", "polylock::listing", "polylock::schema", "polylock::duration"];

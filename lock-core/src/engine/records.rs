@@ -69,11 +69,7 @@ impl LockState {
         let answer = async {
             let mut doubles = false;
             loop {
-                match self
-                    .requests
-                    .ask_with_doubled_timeout(doubles.then_some(give_up), doing, name, request())
-                    .await
-                {
+                match self.requests.ask_as_holder(doubles.then_some(give_up), doing, name, request()).await {
                     Err(error) if error.is_worth_retrying() && self.requests.clock.now() < give_up => {
                         debug!(%name, %error, "retrying");
                         doubles = should_double(&error, doubles, &self.settings.options);

@@ -74,8 +74,8 @@ impl Requests {
         &*self.backend
     }
 
-    /// Asks for the lock. Records in `delivery` whether the request was sent, even if this future is dropped. See
-    /// [`ask_with_doubled_timeout`](Self::ask_with_doubled_timeout) for `doubled_until`.
+    /// Asks for the lock. Records in `delivery` whether the request was sent, even if this future is dropped. The
+    /// timeout is doubled as long as it ends by `doubled_until`.
     pub(crate) async fn acquire(
         &self,
         claim: &Claim,
@@ -91,7 +91,8 @@ impl Requests {
         let span = debug_span!("acquire", %name, ?owner, queue);
         let request =
             self.counters.acquire.time(&*self.clock, began, self.backend().acquire(claim)).instrument(span);
-        let answer = self.ask_with_doubled_timeout(doubled_until, "acquiring", name, request).await;
+        let answer =
+            self.within(Timeout::Request(self.timeout, doubled_until), "acquiring", name, request).await;
         self.flow.acquire_ended(permit, began, answer.is_ok());
         if answer.is_ok() {
             delivery.answered();
@@ -116,7 +117,7 @@ impl Requests {
         let span = debug_span!("release", %name, ?owner);
         let request =
             self.counters.release.time(&*self.clock, began, self.backend().release(claim)).instrument(span);
-        self.within(Timeout::Request(timeout_at.saturating_since(began), None), "releasing", name, request)
+        self.within(Timeout::Urgent(timeout_at.saturating_since(began), None), "releasing", name, request)
             .await
     }
 
@@ -140,18 +141,18 @@ impl Requests {
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
-        self.ask_with_doubled_timeout(None, doing, name, request)
+        self.within(Timeout::Request(self.timeout, None), doing, name, request)
     }
 
-    /// Like [`ask`](Self::ask), but doubles the timeout as long as it ends by `doubled_until`.
-    pub(crate) fn ask_with_doubled_timeout<T>(
+    /// Sends a holder's request for a record. The timeout is doubled as long as it ends by `doubled_until`.
+    pub(crate) fn ask_as_holder<T>(
         &self,
         doubled_until: Option<Moment>,
         doing: &str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
-        self.within(Timeout::Request(self.timeout, doubled_until), doing, name, request)
+        self.within(Timeout::Urgent(self.timeout, doubled_until), doing, name, request)
     }
 
     /// Runs a request with a separate `timeout` for each round trip.
@@ -164,9 +165,8 @@ impl Requests {
     ) -> Result<T> {
         let (mut request, mut timer, mut round_trips) = (pin!(request), None, 1);
         let answer = poll_fn(|context| {
-            let timeout_at = timer.as_ref().map(|(at, _)| *at);
-            let (answer, is_round_trip_done) =
-                watch_round_trips(timeout_at, || request.as_mut().poll(context));
+            let retries = timeout.retries(timer.as_ref().map(|(at, _)| *at));
+            let (answer, is_round_trip_done) = watch_round_trips(retries, || request.as_mut().poll(context));
             if answer.is_ready() {
                 return answer;
             }

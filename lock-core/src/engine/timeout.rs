@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     Error, ErrorKind, Options,
-    backend::{Moment, network::lookup::is_lookup_slow},
+    backend::{Moment, network::lookup::is_lookup_slow, support::round_trips::Retries},
 };
 
 #[derive(Clone, Copy)]
@@ -12,13 +12,25 @@ pub(super) enum Timeout {
     Renewal(Duration),
     /// The normal timeout, and the time until which the round trip may take twice as long.
     Request(Duration, Option<Moment>),
+    /// Like `Request`, for a release or a record of a holder.
+    Urgent(Duration, Option<Moment>),
 }
 
 impl Timeout {
     pub(super) fn end(self, now: Moment) -> Moment {
         match self {
-            Self::Renewal(length) | Self::Request(length, None) => now + length,
-            Self::Request(length, Some(until)) => until.clamp(now + length, now + length * 2),
+            Self::Renewal(length) | Self::Request(length, None) | Self::Urgent(length, None) => now + length,
+            Self::Request(length, Some(until)) | Self::Urgent(length, Some(until)) => {
+                until.clamp(now + length, now + length * 2)
+            }
+        }
+    }
+
+    /// Returns how long the backend may pause in a round trip that times out at `end`.
+    pub(super) fn retries(self, end: Option<Moment>) -> Retries {
+        match self {
+            Self::Request(..) => end.map_or(Retries::Unspecified, Retries::Until),
+            Self::Renewal(_) | Self::Urgent(..) => Retries::Urgent,
         }
     }
 
@@ -26,7 +38,7 @@ impl Timeout {
         let hint = match self {
             _ if is_lookup_slow() => "this process is waiting for a slow DNS lookup",
             Self::Renewal(_) => "if it is only slow, raise `ttl`",
-            Self::Request(..) => "if it is only slow, raise `request_timeout`",
+            Self::Request(..) | Self::Urgent(..) => "if it is only slow, raise `request_timeout`",
         };
         Error::new(ErrorKind::Timeout, format!("the server did not answer in time; {hint}"))
     }

@@ -29,7 +29,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{
     Engine, HeldLock, LockState, Settings, cleanup::ReleaseOnDrop, close_called, closed, local_queue::Head,
@@ -55,6 +55,8 @@ pub(crate) struct Waiter {
     doubled_until: Option<Moment>,
     /// When this waiter was notified that the lock may be free.
     notified_at: Option<Moment>,
+    /// When to warn if the server is still throttling the requests.
+    warn_at: Option<Moment>,
 }
 
 /// The waiter's next step after a response from the server.
@@ -100,6 +102,7 @@ impl Waiter {
             polls: Backoff::new(Duration::from_millis(10), Duration::from_millis(500)),
             retries: Backoff::new(Duration::from_millis(20), Duration::from_secs(1)),
             doubled_until: None,
+            warn_at: None,
         }
     }
 
@@ -255,7 +258,7 @@ impl Waiter {
     fn busy(&mut self, busy: Busy) -> Next {
         self.head.answered(Ok(self.settings.shares));
         self.mark_not_fresh();
-        self.doubled_until = None;
+        (self.doubled_until, self.warn_at) = (None, None);
         self.retries.reset();
         if self.is_past_deadline() {
             return Next::Return(Ok(None));
@@ -281,6 +284,10 @@ impl Waiter {
         let (requests, now) = (&self.engine.requests, self.engine.now());
         let deadline = if error.retry_after().is_some() {
             self.head.answered(Err(error.clone()));
+            if self.warn_at.take_if(|at| now >= *at).is_some() {
+                warn!(target: "polylock::url", name = %self.name(), %error, "the server keeps throttling; still waiting");
+            }
+            self.warn_at.get_or_insert(now + self.settings.lease());
             self.deadline
         } else {
             let (first_failure, began) =

@@ -13,7 +13,7 @@ use lock_conformance::{servers::Kubernetes, support::TIMEOUT};
 use lock_core::{
     __private::retry_after,
     ErrorKind::{Unavailable, Unsupported},
-    Lock, Locks, Options, Result,
+    Locks, Options, Result,
     recipes::{Once, Slot},
 };
 use lock_kubernetes::{
@@ -25,10 +25,10 @@ use tower::service_fn;
 use crate::support::{assert_error, config, namespace};
 
 /// Connects through a client for which `rule` may answer instead of the server. `rule` gets the request's path.
-async fn lock(
+async fn connect(
     server: &Kubernetes,
     rule: impl Fn(&str) -> Option<Response<Body>> + Send + 'static,
-) -> Result<Lock> {
+) -> Result<Locks> {
     let real = Client::try_from(config(server)).unwrap();
     let service = service_fn(move |request: Request<Body>| {
         let (real, answer) = (real.clone(), rule(request.uri().path()));
@@ -36,8 +36,7 @@ async fn lock(
     });
     let options = KubernetesOptions::new().client(Client::new(service, server.namespace()));
     let backend = KubernetesBackend::connect(options.connect_timeout(TIMEOUT)).await?;
-    Locks::with_options(backend, Options::default().with_request_timeout(TIMEOUT).with_ttl(10 * TIMEOUT))?
-        .lock("a")
+    Locks::with_options(backend, Options::default().with_request_timeout(TIMEOUT).with_ttl(10 * TIMEOUT))
 }
 
 fn too_many_requests(seconds: u64) -> Response<Body> {
@@ -52,7 +51,7 @@ fn no_route() -> Response<Body> {
 async fn connecting_and_a_try_succeed_although_every_other_request_is_throttled() {
     let (server, requests) = (namespace(), AtomicUsize::new(0));
     let rule = move |_: &str| requests.fetch_add(1, SeqCst).is_multiple_of(2).then(|| too_many_requests(1));
-    let lock = lock(&server, rule).await.unwrap();
+    let lock = connect(&server, rule).await.unwrap().lock("a").unwrap();
     let _guard = lock.try_acquire().await.unwrap().unwrap();
     assert_eq!(lock.status().await.unwrap().holders.len(), 1);
 }
@@ -67,7 +66,7 @@ async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
                 .then(|| too_many_requests(seconds))
                 .inspect(|_| _ = counted.fetch_add(1, SeqCst))
         };
-        let lock = lock(&server, rule).await.unwrap();
+        let lock = connect(&server, rule).await.unwrap().lock("a").unwrap();
         let error = match seconds {
             1 => lock.status().await.unwrap_err(),
             _ => lock.acquire_within(Duration::from_secs(2)).await.unwrap_err(),
@@ -81,15 +80,31 @@ async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
 #[tokio::test]
 async fn a_proxys_404_ends_neither_a_wait_nor_a_job_but_is_final_when_connecting() {
     let (server, to_refuse) = (namespace(), Arc::new(AtomicUsize::new(0)));
-    assert_error(&lock(&server, |_| Some(no_route())).await.unwrap_err(), Unsupported, "404");
+    assert_error(&connect(&server, |_| Some(no_route())).await.unwrap_err(), Unsupported, "404");
 
     let left = to_refuse.clone();
     let rule =
         move |_: &str| left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).ok().map(|_| no_route());
-    let (lock, slot) = (lock(&server, rule).await.unwrap(), Slot::key("v1").unwrap().unlisted());
+    let (lock, slot) =
+        (connect(&server, rule).await.unwrap().lock("a").unwrap(), Slot::key("v1").unwrap().unlisted());
     to_refuse.store(3, SeqCst);
     let Once::Due(job) = lock.once(&slot).await.unwrap() else { panic!("not due") };
     to_refuse.store(3, SeqCst);
     job.complete().await.unwrap();
     assert!(lock.completion(&slot).await.unwrap().is_some());
+}
+
+/// The delay would fit into the request timeout, but a holder may be about to lose its lease or to exit.
+#[tokio::test]
+async fn a_holder_leaves_its_retries_to_the_engine() {
+    let (server, to_refuse) = (namespace(), Arc::new(AtomicUsize::new(0)));
+    let left = to_refuse.clone();
+    let rule = move |_: &str| {
+        left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).ok().map(|_| too_many_requests(2))
+    };
+    let locks = connect(&server, rule).await.unwrap();
+    let guard = locks.lock("a").unwrap().acquire().await.unwrap();
+    to_refuse.store(1, SeqCst);
+    guard.release().await.unwrap();
+    assert_eq!(locks.statistics().release.errors, 1);
 }

@@ -1,10 +1,10 @@
-use std::{cell::Cell, time::Duration};
+use std::cell::Cell;
 
 use crate::backend::Moment;
 
 thread_local! {
     static IS_DONE: Cell<bool> = const { Cell::new(false) };
-    static TIMEOUT_AT: Cell<Option<Moment>> = const { Cell::new(None) };
+    static RETRIES: Cell<Retries> = const { Cell::new(Retries::Unspecified) };
 }
 
 /// Reports that one of a request's several round trips has completed. This restarts the request's timeout, up to seven
@@ -16,22 +16,33 @@ pub fn round_trip_done() {
     IS_DONE.set(true);
 }
 
-/// Returns how long the current round trip may still take, so that a backend can decide whether a retry fits into it.
-///
-/// Returns `None` if the caller is not a request of the engine, or has not waited for anything yet.
-#[must_use]
-pub fn round_trip_time_left() -> Option<Duration> {
-    TIMEOUT_AT.get().map(|at| at.saturating_since(Moment::now()))
+/// How long a backend may pause to repeat a request that the server has throttled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retries {
+    /// The caller is not a request of the engine, or has not waited for anything yet.
+    Unspecified,
+    /// The round trip times out at this time.
+    Until(Moment),
+    /// The request is one of a holder, whose lease or exit cannot wait for a delay. The engine repeats it soon.
+    Urgent,
+}
+
+impl Retries {
+    /// Returns the rule for the request that is being polled.
+    #[must_use]
+    pub fn current() -> Self {
+        RETRIES.get()
+    }
 }
 
 /// How many round trips of one request get a timeout of their own.
 pub(crate) const MAX_ROUND_TRIPS: u32 = 8;
 
 /// Calls `poll`, and returns its result and whether it called [`round_trip_done`].
-pub(crate) fn watch_round_trips<T>(timeout_at: Option<Moment>, poll: impl FnOnce() -> T) -> (T, bool) {
+pub(crate) fn watch_round_trips<T>(retries: Retries, poll: impl FnOnce() -> T) -> (T, bool) {
     IS_DONE.set(false);
-    let outer = TIMEOUT_AT.replace(timeout_at);
+    let outer = RETRIES.replace(retries);
     let result = poll();
-    TIMEOUT_AT.set(outer);
+    RETRIES.set(outer);
     (result, IS_DONE.take())
 }
