@@ -293,9 +293,14 @@ impl KeyService {
 }
 
 /// Returns `true` if the store has refused the login itself.
-pub(crate) fn refuses_keys(error: &object_store::Error) -> bool {
+fn refuses_keys(error: &object_store::Error) -> bool {
     let text = error.to_string();
     status_of(&text) == Some(401) || code_of(&text).is_some_and(|code| REFUSED_LOGIN.contains(&code))
+}
+
+/// Returns `true` if expired keys could explain the error.
+pub(crate) fn may_refuse_keys(error: &object_store::Error) -> bool {
+    refuses_keys(error) || status_of(&error.to_string()) == Some(403)
 }
 
 /// Returns `true` if the store, KMS or STS has rejected the request because of a rate limit, so that it had no effect.

@@ -1,5 +1,5 @@
 use std::{
-    fmt, mem,
+    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -9,9 +9,9 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
-    __private::{round_trip_time_left, with_retry_after},
+    __private::{Retries, with_retry_after},
     Error, ErrorKind, Result,
-    backend::{BackgroundThread, random_part, runtime_shut_down},
+    backend::{BackgroundThread, Moment, Mutex, random_part, runtime_shut_down},
 };
 use object_store::{
     Error as StoreError, GetOptions, ObjectMeta, ObjectStore, PutMode, PutOptions, PutPayload, PutResult,
@@ -19,13 +19,13 @@ use object_store::{
     list::{PaginatedListOptions, PaginatedListStore},
     path::Path,
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     error::{
         Action, Context, is_concurrent_write, is_slow_down, is_temporary, is_throttled,
-        lacks_more_than_the_object, refuses_keys,
+        lacks_more_than_the_object, may_refuse_keys,
     },
     http::Origin,
     timeout::timeout_except_lookups,
@@ -46,7 +46,10 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const AFTER_THROTTLING: u32 = 4;
 
 /// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
-const THROTTLED_PAUSE: Duration = Duration::from_secs(3);
+const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
+
+/// For how long after that a throttled request is not retried, so that waiters do not add to the store's load.
+const WITHOUT_RETRIES: Duration = Duration::from_secs(3);
 
 /// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
@@ -62,6 +65,8 @@ pub(crate) struct Objects {
     thread: Arc<BackgroundThread>,
     requests: Arc<Semaphore>,
     is_failing: Arc<AtomicBool>,
+    /// When a request last failed because of throttling, unless one has succeeded since.
+    throttled_at: Arc<Mutex<Option<Moment>>>,
     is_retrying: bool,
     timeout: Option<Duration>,
 }
@@ -94,6 +99,7 @@ impl Objects {
             thread: BackgroundThread::shared()?,
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             is_failing: Arc::default(),
+            throttled_at: Arc::default(),
             is_retrying: false,
             timeout: None,
         })
@@ -204,34 +210,52 @@ impl Objects {
         self.context.admit().await?;
         let (mut repeated, mut has_new_keys) = (0, false);
         loop {
-            let sent = Instant::now();
-            let cause = match self.run(action, request()).await? {
+            let (sent, keys) =
+                (Moment::now(), self.context.temporary_keys.as_deref().map(|keys| (keys, keys.last())));
+            let mut cause = match self.run(action, request()).await? {
                 Ok(answer) => {
                     self.is_failing.store(false, Relaxed);
+                    self.throttled_at.lock().take();
                     self.context.logins.accepted(&self.context.place);
                     return Ok(answer);
                 }
                 Err(cause) => cause,
             };
-            // Temporary keys are used until the store refuses them, so the first refusal is no failure yet.
-            if let Some(keys) = self.context.temporary_keys.as_ref().filter(|_| refuses_keys(&cause)) {
-                keys.forget();
-                if !mem::replace(&mut has_new_keys, true) {
-                    continue;
+            // Temporary keys may have expired since they were fetched, which some stores report as `AccessDenied`.
+            if let Some((keys, used)) = keys.filter(|_| !has_new_keys && may_refuse_keys(&cause)) {
+                match keys.fetch_now().await {
+                    Ok(current) if Some(&current) != used.as_ref() => {
+                        has_new_keys = true;
+                        continue;
+                    }
+                    Ok(_) => {}
+                    Err(failure) => cause = failure,
                 }
             }
             let error = self.context.failed(action, &cause);
             let is_throttled = is_throttled(&cause) || is_slow_down(&cause) && action != Action::Write;
             self.is_failing.store(error.is_transient(), Relaxed);
-            let fits =
-                |pause: &Duration| round_trip_time_left().is_none_or(|left| *pause + sent.elapsed() < left);
             match self.pause(action, &cause, is_throttled, repeated).filter(|_| error.is_transient()) {
-                Some(pause) if !is_throttled || fits(&pause) => tokio::time::sleep(pause).await,
-                _ if is_throttled => return Err(with_retry_after(error, THROTTLED_PAUSE)),
+                Some(pause) if !is_throttled || self.may_pause(pause, sent) => {
+                    tokio::time::sleep(pause).await
+                }
+                _ if is_throttled => {
+                    *self.throttled_at.lock() = Some(Moment::now());
+                    return Err(with_retry_after(error, THROTTLED_PAUSE));
+                }
                 _ => return Err(error),
             }
             repeated += 1;
         }
+    }
+
+    /// Returns `true` if a throttled request that was sent at `sent` may be repeated after this pause.
+    fn may_pause(&self, pause: Duration, sent: Moment) -> bool {
+        // The pauses are no longer than the engine's own, so they also suit an urgent request.
+        let Retries::Until(end) = Retries::current() else { return true };
+        let now = Moment::now();
+        let is_lasting = self.throttled_at.lock().is_some_and(|at| now < at + WITHOUT_RETRIES);
+        !is_lasting && now + pause + now.saturating_since(sent) < end
     }
 
     /// Returns how long to wait before retrying after a transient error, or `None` if the caller should get the error.

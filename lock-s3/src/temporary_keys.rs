@@ -5,7 +5,10 @@
 
 use std::{
     fmt,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -23,6 +26,7 @@ use object_store::{
     aws::{AwsCredential, AwsCredentialProvider},
 };
 use tokio::time::timeout;
+use tracing::warn;
 
 use crate::{given_keys::store_error, timeout::timeout_except_lookups};
 
@@ -43,17 +47,29 @@ pub(crate) struct TemporaryKeys {
     last: Arc<Mutex<Option<Arc<AwsCredential>>>>,
     /// The latest fetch, and when it began.
     latest: Mutex<Option<(Fetch, Instant)>>,
+    is_failing: AtomicBool,
 }
 
 impl TemporaryKeys {
     pub(crate) fn new(service: AwsCredentialProvider, timeout: Duration) -> Result<Self> {
-        let (last, latest) = Default::default();
-        Ok(Self { service, timeout, thread: BackgroundThread::shared()?, last, latest })
+        let (last, latest, is_failing) = Default::default();
+        Ok(Self { service, timeout, thread: BackgroundThread::shared()?, last, latest, is_failing })
     }
 
-    /// Makes the next request wait for the service, because the store has refused the last keys.
-    pub(crate) fn forget(&self) {
-        self.last.lock().take();
+    pub(crate) fn last(&self) -> Option<Arc<AwsCredential>> {
+        self.last.lock().clone()
+    }
+
+    /// Waits for the service's current keys, without falling back to the last ones.
+    pub(crate) async fn fetch_now(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let fetch = {
+            let mut latest = self.latest.lock();
+            match &*latest {
+                Some((fetch, _)) if is_running(fetch) => fetch.clone(),
+                _ => latest.insert((self.fetch(), Instant::now())).0.clone(),
+            }
+        };
+        fetch.await.map_err(store_error)
     }
 
     /// Starts a fetch, which stores its keys even if nobody waits for it any longer.
@@ -79,23 +95,26 @@ impl CredentialProvider for TemporaryKeys {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let last = self.last.lock().clone();
-        let fetch = {
-            let mut latest = self.latest.lock();
-            let running = latest.as_ref().map(|(fetch, _)| fetch.clone());
-            let running = running.filter(|fetch| fetch.clone().now_or_never().is_none());
-            let is_recent = latest.as_ref().is_some_and(|(_, began)| began.elapsed() < PAUSE);
-            match (&last, running) {
-                (Some(last), running) if is_recent || running.is_some() => return Ok(Arc::clone(last)),
-                (_, Some(running)) => running,
-                (_, None) => latest.insert((self.fetch(), Instant::now())).0.clone(),
-            }
-        };
-        match last {
-            Some(last) => Ok(timeout(FETCH_WAIT, fetch).await.ok().and_then(Result::ok).unwrap_or(last)),
-            None => fetch.await.map_err(store_error),
+        let Some(last) = self.last() else { return self.fetch_now().await };
+        if self
+            .latest
+            .lock()
+            .as_ref()
+            .is_some_and(|(fetch, began)| began.elapsed() < PAUSE || is_running(fetch))
+        {
+            return Ok(last);
         }
+        let Ok(fetched) = timeout(FETCH_WAIT, self.fetch_now()).await else { return Ok(last) };
+        // Do not log the error, which may quote a token. A request reports its cause once the keys have expired.
+        if !self.is_failing.swap(fetched.is_err(), Relaxed) && fetched.is_err() {
+            warn!(target: "polylock::url", "could not refresh the temporary S3 keys; using the last ones until they expire");
+        }
+        Ok(fetched.unwrap_or(last))
     }
+}
+
+fn is_running(fetch: &Fetch) -> bool {
+    fetch.clone().now_or_never().is_none()
 }
 
 /// Prints no keys.
