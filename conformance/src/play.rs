@@ -35,14 +35,20 @@ pub(crate) fn play(case: &Case, test: Test, stop: &CancellationToken) -> Verdict
     runtime.shutdown_timeout(Duration::from_secs(1));
     let verdict = match ended {
         Ok(Some(Ok(()))) => return history.check().map_or_else(Verdict::Failed, |()| Verdict::Passed),
+        // A stall excuses the case's own expectations, but no violation in its history.
+        Ok(Some(Err(failure))) if failure.is_stall() => {
+            history.check().map_or_else(Verdict::Failed, |()| failure.into_verdict())
+        }
         Ok(Some(Err(failure))) => failure.into_verdict(),
         Ok(None) => Verdict::stopped(),
         Err(panic) => Verdict::Failed(message_of(&*panic).into()),
     };
     match (verdict, outlived_limit) {
         // The case has relied on a claim that the server was not willing to keep for that long.
-        (Verdict::Failed(_) | Verdict::Stalled(_), Some(limit)) => Verdict::Untested(format!(
-            "needs a longer lease than the server's limit of {limit:.1?} (for ZooKeeper, raise `maxSessionTimeout`)"
+        (Verdict::Failed(text) | Verdict::Stalled(text), Some(limit)) => Verdict::Untested(format!(
+            "needs a longer lease than the server's limit of {limit:.1?} (for ZooKeeper, raise `maxSessionTimeout`); \
+             it ended with: {}",
+            text.lines().next().unwrap_or_default()
         )),
         (verdict, _) => verdict,
     }

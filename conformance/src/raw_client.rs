@@ -39,9 +39,6 @@ impl RawClient {
     /// Sends one acquire. As in the engine, only the first request of a claim is [fresh](Claim::fresh).
     pub(crate) async fn acquire(&self, claim: &Claim) -> lock_core::Result<Attempt> {
         let attempt = self.backend.acquire(&claim.clone().fresh(self.sent.note_request(claim))).await?;
-        if let Attempt::Held(grant) = &attempt {
-            self.sent.note_grant(claim.lease, grant.lease.length);
-        }
         Ok(attempt)
     }
 

@@ -7,7 +7,7 @@ use lock_core::backend::{Claim, Lease, Moment, Mutex, Owner};
 pub(crate) struct SentClaims {
     /// The lease that each claim has last asked for, or `None` after its release.
     asked: Mutex<HashMap<Owner, Option<Lease>>>,
-    /// The longest lease that the server grants, once it has shortened one.
+    /// The longest lease that the server grants, if it has shortened the one that the run began with.
     limit: Mutex<Option<Duration>>,
 }
 
@@ -21,7 +21,8 @@ impl SentClaims {
         self.asked.lock().entry(claim.owner).and_modify(|lease| *lease = None);
     }
 
-    /// Notes the length of a lease that the server has granted.
+    /// Notes the lease that the server granted before the first case. The grants within a case must not count, or a
+    /// backend that shortens a lease by mistake would excuse itself.
     pub(crate) fn note_grant(&self, asked: Duration, granted: Duration) {
         if granted < asked {
             let mut limit = self.limit.lock();

@@ -74,7 +74,7 @@ impl fmt::Display for Report {
         if stalled > 0 {
             write!(
                 f,
-                " A stall left {stalled} of them untested; repeat those on a quieter machine, or with a longer ttl (--ttl)."
+                " Of those not tested, {stalled} stalled; repeat those on a quieter machine, or with a longer ttl (--ttl)."
             )?;
         }
         Ok(())
@@ -98,7 +98,7 @@ fn write_law(f: &mut fmt::Formatter<'_>, cases: &[CaseResult]) -> fmt::Result {
     for case in cases {
         match &case.verdict {
             Verdict::Untested(reason) => *reasons.entry(reason).or_default() += 1,
-            Verdict::Stalled(_) => writeln!(f, "{:>15} stalled: {}", 1, case.name)?,
+            Verdict::Stalled(why) => writeln!(f, "{:>15} stalled: {} ({})", 1, case.name, printable(why))?,
             Verdict::Passed | Verdict::Failed(_) => {}
         }
     }

@@ -84,7 +84,7 @@ fn the_last_line_counts_the_stalled_cases() {
     let text = report.to_string();
     assert!(text.contains("stalled: laws::alive"), "{text}");
     assert!(
-        text.lines().last().unwrap().contains("1 not tested. A stall left 1 of them untested; repeat"),
+        text.lines().last().unwrap().contains("1 not tested. Of those not tested, 1 stalled; repeat"),
         "{text}"
     );
 }
