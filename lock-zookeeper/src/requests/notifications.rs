@@ -17,6 +17,17 @@ use crate::{
     queue::{self, Position, entry::QueueEntry},
 };
 
+/// Where a new listing of the queue shows a waiting claim.
+#[derive(PartialEq, Eq)]
+enum Listed {
+    /// The claim is still behind its predecessor.
+    SamePredecessor,
+    /// The predecessor has been deleted too, and the claim is first.
+    First,
+    /// The claim has another predecessor, or its node is gone.
+    Elsewhere,
+}
+
 impl Session {
     /// Returns a busy answer that makes the waiter ask again after a third of its lease, so that its node is not
     /// deleted.
@@ -35,18 +46,20 @@ impl Session {
         Box::pin(async move {
             let mut predecessor = predecessor.lock().await;
             loop {
-                match predecessor.changed().await {
-                    // Grant the lock only if the claim's own node is unchanged, because somebody may have deleted it.
-                    Change::ClaimIsFirst if self.claims.is_unchanged(&entry) => {
-                        return self.grant(&entry, &node).ok();
-                    }
-                    Change::ClaimIsFirst | Change::Unknown => return None,
+                let is_first = match predecessor.changed().await {
+                    Change::ClaimIsFirst => true,
+                    Change::Unknown => false,
                     Change::SecondDeleted => {
-                        if !self.watch_second(&entry, &node, &mut predecessor).await.ok()? {
-                            return None;
+                        match self.watch_second(&entry, &node, &mut predecessor).await.ok()? {
+                            Listed::SamePredecessor => continue,
+                            Listed::First => true,
+                            Listed::Elsewhere => false,
                         }
                     }
-                }
+                };
+                // Grant the lock only if the claim's own node is unchanged, because somebody may have deleted it.
+                let holds = is_first && self.claims.is_unchanged(&entry);
+                return if holds { self.grant(&entry, &node).ok() } else { None };
             }
         })
     }
@@ -79,7 +92,7 @@ impl Session {
             Some(second) => match second.await? {
                 Some(second) => predecessor.set_second(Some(second)),
                 None => {
-                    if !self.watch_second(entry, node, &mut predecessor).await? {
+                    if self.watch_second(entry, node, &mut predecessor).await? != Listed::SamePredecessor {
                         return Ok(None);
                     }
                 }
@@ -90,20 +103,20 @@ impl Session {
         Ok(Some(self.clone().notification(predecessor, entry.clone(), node.clone())))
     }
 
-    /// Lists the queue again, and watches the node that is now ahead of the predecessor. Returns `false` if the
-    /// predecessor has been deleted too.
+    /// Lists the queue again, and watches the node that is now ahead of the predecessor.
     async fn watch_second(
         &self,
         entry: &QueueEntry,
         node: &Node,
         predecessor: &mut Predecessor,
-    ) -> Result<bool, Error> {
+    ) -> Result<Listed, Error> {
         let client = self.connection();
         loop {
             let children = empty_if_missing(client.list_children(entry.directory()).await)?;
             let second = match self.position(entry, node, &children).await? {
                 Some(Position::Behind { predecessor: name, second }) if name == predecessor.name => second,
-                _ => return Ok(false),
+                Some(Position::Holds) => return Ok(Listed::First),
+                _ => return Ok(Listed::Elsewhere),
             };
             let watch = match second {
                 None => None,
@@ -113,7 +126,7 @@ impl Session {
                 },
             };
             predecessor.set_second(watch);
-            return Ok(true);
+            return Ok(Listed::SamePredecessor);
         }
     }
 

@@ -71,12 +71,13 @@ impl Predecessor {
         let event = match &mut self.second {
             None => predecessor.await,
             Some(second) => tokio::select! {
+                // If both nodes are gone, the listing after `SecondDeleted` grants the lock.
                 biased;
-                event = predecessor => event,
-                _ = second.changed() => {
+                Some(_) = second.changed() => {
                     self.second = None;
                     return Change::SecondDeleted;
                 }
+                event = predecessor => event,
             },
         };
         if self.is_first && event.is_some_and(|event| event.event_type == EventType::NodeDeleted) {

@@ -270,6 +270,27 @@ async fn a_waiter_whose_node_was_deleted_is_not_granted_the_lock_by_a_release() 
     held(&waiter, &waiting).await;
 }
 
+/// Under contention, both claims ahead are often gone before the waiter has noticed the first release.
+#[tokio::test]
+async fn two_quick_releases_grant_the_lock_unless_the_waiter_was_evicted() {
+    let server = Ensemble::start(1);
+    let backend = server.backend().await;
+    for is_evicted in [false, true] {
+        let [first, second, third] = [(); 3].map(|()| claim("a").queued(true));
+        let token = held(&backend, &first).await.token;
+        busy(&backend, &second).await;
+        let notification = busy(&backend, &third).await.notification.unwrap();
+        backend.release(&first).await.unwrap();
+        backend.release(&second).await.unwrap();
+        if is_evicted {
+            assert!(backend.evict(&third.name, third.owner).await.unwrap());
+        }
+        let grant = timeout(TIMEOUT, notification).await.unwrap();
+        assert_eq!(grant.map(|grant| grant.token > token), (!is_evicted).then_some(true));
+        backend.release(&third).await.unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_holder_whose_session_has_ended_is_notified_immediately() {
     let server = Ensemble::start(1);
