@@ -28,7 +28,7 @@ pub(crate) enum Part {
     Tier,
     /// soaks
     Soaks,
-    /// rolling upgrades
+    /// rolling upgrades, and the Python tests of older releases
     Upgrades,
     /// backups and restores
     Backups,
@@ -117,7 +117,8 @@ impl Part {
             }
             Self::Upgrades => {
                 let variables = [setup::unpack(backends)?, vec![releases::build_commands()?]].concat();
-                runner::run(jobs(Tests::Upgrades)?, &variables, count)
+                runner::run(jobs(Tests::Upgrades)?, &variables, count)?;
+                if backends.is_empty() { python::test_older_releases(count) } else { Ok(()) }
             }
             Self::Backups => runner::run(jobs(Tests::Backups)?, &Vec::new(), count),
             Self::PowerCuts => runner::run(jobs(Tests::PowerCuts)?, &Vec::new(), count),

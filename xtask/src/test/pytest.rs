@@ -1,4 +1,4 @@
-//! Runs today's Python tests, and the unedited tests of each release, against the installed package.
+//! Runs today's Python tests, and the unedited tests of earlier releases, against the installed package.
 //!
 //! A test that is identical in several suites runs only in the newest of them. `repeated_tests.py` finds those tests.
 
@@ -23,26 +23,40 @@ const EXCLUDED: &[Exclusion] = &[(
 )];
 
 /// A release, one of its tests, and the reason why that test does not run.
-pub(super) type Exclusion = (&'static str, &'static str, &'static str);
+type Exclusion = (&'static str, &'static str, &'static str);
 
 /// The name of a suite, and the folder `python` that contains its tests.
 type Suite = (&'static str, PathBuf);
 
-/// Runs all suites at the same time, because they mostly wait. Each starts servers of its own.
-pub(super) fn run(environment: &Environment, also_excluded: &[Exclusion], total: &mut Count) -> Result {
+/// The suites to run.
+#[derive(Clone, Copy)]
+pub(super) enum Suites {
+    /// Today's tests and those of the last release, so that the run does not grow with each release.
+    Recent,
+    /// The tests of all releases before the last one.
+    Older,
+}
+
+/// Runs the suites at the same time, because they mostly wait. Each starts servers of its own.
+pub(super) fn run(environment: &Environment, chosen: Suites, total: &mut Count) -> Result {
+    const RECENT: usize = 2;
     let mut suites = vec![("today", workspace::root().join("python"))];
     suites.extend(releases::python_folders()?.into_iter().rev());
+    let chosen = match chosen {
+        Suites::Recent => 0..RECENT,
+        Suites::Older => RECENT..suites.len(),
+    };
     let mut failures = Vec::new();
     thread::scope(|scope| {
-        let start = |(index, suite)| {
-            let newer = &suites[..index];
+        let start = |index| {
+            let (suite, newer) = (&suites[index], &suites[..index]);
             scope.spawn(move || {
                 let mut count = Count::default();
-                let outcome = run_suite(environment, suite, newer, also_excluded, &mut count);
+                let outcome = run_suite(environment, suite, newer, &mut count);
                 (count, outcome.err().map(|error| error.to_string()))
             })
         };
-        let threads: Vec<_> = suites.iter().enumerate().map(start).collect();
+        let threads: Vec<_> = chosen.map(start).collect();
         for thread in threads {
             let (count, failure) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             *total += count;
@@ -56,7 +70,6 @@ fn run_suite(
     environment: &Environment,
     (name, folder): &Suite,
     newer: &[Suite],
-    also_excluded: &[Exclusion],
     count: &mut Count,
 ) -> Result {
     // A child process would import the package from its current folder, so the tests must not run beside a release's source.
@@ -71,7 +84,7 @@ fn run_suite(
     pytest.arg("--showlocals");
     pytest.args(["-p", "blocked_parent", "-p", "paused_gc", "-p", "repeated_tests", "-p", "small_shm"]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
-    for (_, test, reason) in EXCLUDED.iter().chain(also_excluded).filter(|(release, ..)| release == name) {
+    for (_, test, reason) in EXCLUDED.iter().filter(|(release, ..)| release == name) {
         eprintln!("{test} of {name} is excluded: {reason}");
         pytest.args(["--deselect", test]);
     }

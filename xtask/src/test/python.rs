@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::pytest::{self, Exclusion};
+use super::pytest::{self, Suites};
 use crate::{
     report::{Count, Report},
     servers::conda,
@@ -36,33 +36,32 @@ const PACKAGES: &str = "pytest pytest-socket celery django eventlet fastapi geve
 /// wheel`.
 const OTHER_WHEEL: &str = "POLYLOCK_WHEEL";
 
-/// The oldest and the newest supported Python, each with the tests to exclude. On the oldest Python, `constraints.txt`
-/// also selects an old `anyio`.
-const VERSIONS: [(&str, &[Exclusion]); 2] = [("3.10", &[]), ("3.15", &[NOISY_EVENTLET])];
-
-const NOISY_EVENTLET: Exclusion = (
-    "0.1.3",
-    "tests/test_waking.py::test_greenlets_that_are_patched_late_share_their_descriptors[eventlet]",
-    "since Python 3.14, eventlet logs an error even in an empty program. The later suites silence it in the same test",
-);
+/// The oldest and the newest supported Python. On the oldest, `constraints.txt` also selects an old `anyio`.
+const VERSIONS: [&str; 2] = ["3.10", "3.15"];
 
 pub(super) fn test(report: &mut Report) -> Option<()> {
     report.step("features of the wheel", |_| super::python_features::check());
     let wheel = report.step("wheel", |_| wheel_to_test())?;
     let environment = report.step("installing the wheel", |_| install(&wheel, Environment::new("tests")?))?;
     report.step("the README's example", |_| wheel::try_installed(&environment));
-    report.step("Python tests", |count| pytest::run(&environment, &[], count))
+    report.step("Python tests", |count| pytest::run(&environment, Suites::Recent, count))
+}
+
+/// Part of `--full=upgrades`: runs the tests of the releases before the last one.
+pub(super) fn test_older_releases(count: &mut Count) -> Result {
+    setup::install(&[PYTHON.into()])?;
+    pytest::run(&install(&wheel_to_test()?, Environment::new("tests")?)?, Suites::Older, count)
 }
 
 /// `--full=pythons`: runs the same tests with each of [`VERSIONS`], which come from conda-forge.
 pub(super) fn test_versions(count: &mut Count) -> Result {
     setup::install(&[PYTHON.into()])?;
     let wheel = wheel_to_test()?;
-    for (version, excluded) in VERSIONS {
+    for version in VERSIONS {
         let folder = wheel::folder()?.join(version);
         let python = conda::install_package(&format!("python={version}"), "python", &folder.join("conda"))?;
         let environment = install(&wheel, Environment::of_interpreter(&python, folder.join("tests"))?)?;
-        pytest::run(&environment, excluded, count)?;
+        pytest::run(&environment, Suites::Recent, count)?;
     }
     Ok(())
 }
