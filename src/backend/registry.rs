@@ -55,6 +55,12 @@ pub fn is_registered(driver: &Driver) -> bool {
     REGISTERED.lock().iter().any(|other| std::ptr::eq(*other, driver))
 }
 
+/// Returns the Cargo feature that adds a built-in scheme. This is not public API.
+#[must_use]
+pub fn feature_of(scheme: &str) -> Option<&'static str> {
+    FEATURES.iter().find(|(known, _)| *known == scheme).map(|(_, feature)| *feature)
+}
+
 /// Returns `true` if the URL names a store in memory, and no registered driver has taken over its scheme.
 pub(crate) fn is_memory(url: &Url) -> bool {
     url.scheme() == "memory" && !REGISTERED.lock().iter().any(|driver| driver.schemes.contains(&"memory"))
@@ -78,17 +84,16 @@ fn unknown(scheme: &str) -> Error {
         .map(|s| format!("{s}:"))
         .collect();
     let compiled = if compiled.is_empty() { "none".into() } else { compiled.join(", ") };
-    match FEATURES.iter().find(|(known, _)| *known == scheme) {
-        Some((_, feature)) => {
-            let needs = match *feature {
+    match feature_of(scheme) {
+        Some(feature) => {
+            let needs = match feature {
                 "etcd" => ", which needs protoc",
                 "kubernetes" => ", which in a program needs a version feature of the crate k8s-openapi",
                 _ => "",
             };
             let text = format!(
                 "this build does not support {scheme}: URLs. The feature \"{feature}\" adds them{needs}. \
-                 In a program, add it to the features of polylock in Cargo.toml. For the command, run this in a clone of \
-                 the repository: cargo install --locked --path lock-cli --features {feature}. \
+                 In a program, add it to the features of polylock in Cargo.toml. \
                  This build supports: {compiled}"
             );
             Error::new(ErrorKind::Unsupported, text)

@@ -2,6 +2,7 @@
 
 pub(crate) mod advice;
 pub(crate) mod exit;
+pub(crate) mod features;
 pub(crate) mod log;
 pub(crate) mod screen;
 pub(crate) mod secrets;

@@ -9,10 +9,12 @@ fn a_build_without_the_benchmark_says_how_to_get_it() {
         let output = polylock().args(arguments).output().unwrap();
         assert_eq!((code(&output), text(&output.stdout)), (2, ""));
         let said = text(&output.stderr);
-        assert!(said.contains("cargo install --locked --path lock-cli --features bench"), "{said}");
+        assert!(said.contains("cargo install --locked --path lock-cli --features "), "{said}");
+        assert!(said.trim_end().ends_with("bench"), "{said}");
+        assert_eq!(said.contains("conformance"), cfg!(feature = "conformance"), "{said}");
     }
     let help = polylock().args(["bench", "--help"]).output().unwrap();
-    assert!(help.status.success() && text(&help.stdout).contains("--features bench"), "{help:?}");
+    assert!(help.status.success() && text(&help.stdout).contains("--features"), "{help:?}");
 }
 
 #[cfg(feature = "bench")]

@@ -14,8 +14,8 @@ pub(crate) enum TlsSettings {}
 #[allow(clippy::unused_async, reason = "the signatures are those of the build with TLS")]
 impl TlsSettings {
     pub(crate) async fn load(_: &Login, _: &[Address]) -> Result<Self> {
-        let text = "this build has no TLS for ZooKeeper; build polylock or its command with the feature \
-                    \"zookeeper-tls\", or lock-zookeeper with the feature \"tls\"";
+        let text = "this build has no TLS for ZooKeeper; add \"zookeeper-tls\" to the features with which you \
+                    build polylock or its command, or \"tls\" to those of lock-zookeeper";
         Err(Error::new(ErrorKind::Unsupported, text))
     }
 

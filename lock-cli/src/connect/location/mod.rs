@@ -16,11 +16,11 @@ use std::{
 use lock_core::__private::{follow_url_file, persistent_directory};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use polylock::{
-    Error, Name, Options,
-    backend::{Backend, Driver, Url, driver_for},
+    Error, ErrorKind, Name, Options,
+    backend::{Backend, Driver, Url, driver_for, feature_of},
 };
 
-use crate::output::exit::Failure;
+use crate::output::{exit::Failure, features};
 
 /// The environment variables that contain the URL and the path of a URL file.
 pub(crate) const URL: &str = "POLYLOCK_URL";
@@ -157,11 +157,24 @@ fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url
 
 /// Validates a URL without connecting, so that the caller can still say where an invalid URL came from.
 fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
-    let driver = driver_for(text)?;
+    let driver = driver_for(text).map_err(|error| with_install_line(error, text))?;
     let mut url = Url::parse(text)?;
     let options = url.take_core_options(Options::default())?;
     (driver.key)(&url, &Name::new("any")?)?;
     Ok((driver, url, options))
+}
+
+/// Adds the command that installs a missing backend to the library's error for this URL.
+fn with_install_line(error: Error, url: &str) -> Error {
+    match Url::parse(url).ok().and_then(|url| feature_of(url.scheme())) {
+        Some(feature) if error.kind() == ErrorKind::Unsupported => {
+            let line = features::install_with(feature);
+            let text =
+                format!("{error}. To add it to the command, run this in a clone of the repository: {line}");
+            Error::new(ErrorKind::Unsupported, text)
+        }
+        _ => error,
+    }
 }
 
 /// Returns the trailing white space of a URL, percent-encoded, if removing that white space changes the keys of the

@@ -2,12 +2,15 @@
 
 use crate::{
     args::Conformance,
-    output::exit::{Exit, Failure},
+    output::{
+        exit::{Exit, Failure},
+        features,
+    },
 };
 
 pub(crate) fn conformance(_: &Conformance) -> Result<Exit, Failure> {
-    Err(Failure::usage(
-        "the conformance suite is not in this build; to add it, run this in a clone on Linux: \
-         cargo install --locked --path lock-cli --features conformance",
-    ))
+    let line = features::install_with("conformance");
+    Err(Failure::usage(format!(
+        "the conformance suite is not in this build; to add it, run this in a clone on Linux: {line}"
+    )))
 }
