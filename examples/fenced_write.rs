@@ -7,7 +7,10 @@
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
-use std::{error::Error, sync::Mutex};
+use std::{
+    error::Error,
+    sync::{Mutex, MutexGuard},
+};
 
 use polylock::FencingToken;
 
@@ -17,51 +20,56 @@ async fn main() -> Result<(), Box<dyn Error>> {
         eprintln!("No URL was given, so the locks exclude only tasks of this process.");
         "memory:".into()
     });
-    let lock = polylock::connect(&url).await?.lock("orders/42")?;
-    let database = Database::default();
+    let lock = polylock::connect(&url).await?.lock("accounts/7")?;
+    let account = Account(Mutex::new(Row { fence: 0, balance: 100 }));
 
+    // The first holder reads, but its write is delayed until the lock has passed on.
     let first = lock.acquire().await?;
     let late = first.fencing_token();
+    let late_balance = account.read(late)? + 10;
     first.release().await?;
 
     let second = lock.acquire().await?;
-    assert!(database.write(second.fencing_token(), "charged"));
-    println!("token {} wrote {:?}", second.fencing_token(), database.read());
+    let token = second.fencing_token();
+    let balance = account.read(token)? + 10;
 
-    // A write that the first holder sent earlier arrives only now. The lock cannot stop it, but the database can.
-    assert!(!database.write(late, "cancelled"));
-    assert_eq!(database.read(), "charged");
+    // The lock cannot stop the delayed write, but the database can, because the read has raised the fence.
+    assert!(account.write(late, late_balance).is_err());
     println!("token {late} came too late and was refused");
+    account.write(token, balance)?;
+    println!("token {token} wrote {balance}");
 
     second.release().await?;
     Ok(())
 }
 
-/// One row of a database, and the largest token it has seen.
-///
-/// In SQL this is one more column, and one more condition in the statement that writes:
-///
-/// ```sql
-/// ALTER TABLE orders ADD COLUMN fence BIGINT NOT NULL DEFAULT 0;
-/// UPDATE orders SET state = :state, fence = :token WHERE id = 42 AND fence <= :token;
-/// -- no row changed: a process with a larger token has written: stop
-/// ```
-#[derive(Default)]
-struct Database(Mutex<(u64, String)>);
+/// One row of a database. `docs/fencing.md` shows the same in SQL.
+struct Account(Mutex<Row>);
 
-impl Database {
-    /// Returns `false` if the write was refused.
-    fn write(&self, token: FencingToken, state: &str) -> bool {
-        let mut row = self.0.lock().expect("no writer panics");
-        // The same token is allowed, because one holder may write more than once.
-        if row.0 > token.value() {
-            return false;
-        }
-        *row = (token.value(), state.into());
-        true
+struct Row {
+    /// The largest token that has read or written the row.
+    fence: u64,
+    balance: i64,
+}
+
+impl Account {
+    /// Reading raises the fence too. Otherwise, a late write could slip in between a holder's read and its write.
+    fn read(&self, token: FencingToken) -> Result<i64, &'static str> {
+        Ok(self.raise_fence(token)?.balance)
     }
 
-    fn read(&self) -> String {
-        self.0.lock().expect("no writer panics").1.clone()
+    fn write(&self, token: FencingToken, balance: i64) -> Result<(), &'static str> {
+        self.raise_fence(token)?.balance = balance;
+        Ok(())
+    }
+
+    fn raise_fence(&self, token: FencingToken) -> Result<MutexGuard<'_, Row>, &'static str> {
+        let mut row = self.0.lock().expect("no holder panics");
+        // The same token is allowed, because one holder may use the row more than once.
+        if row.fence > token.value() {
+            return Err("a later holder has used this account");
+        }
+        row.fence = token.value();
+        Ok(row)
     }
 }

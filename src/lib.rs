@@ -67,10 +67,13 @@
 //!
 //! A process can be paused after it has checked its lock, and write after another process got the lock. No
 //! lock service can prevent this. A database can, if it refuses a [fencing token](FencingToken) that is
-//! smaller than the largest it has seen:
+//! smaller than the largest it has seen. Raise that fence before you read, or a late write can arrive between your
+//! read and your write. Stop if either update matches no row:
 //!
 //! ```sql
-//! UPDATE orders SET state = 'charged', fence = :token WHERE id = 42 AND fence <= :token
+//! UPDATE accounts SET fence = :token WHERE id = 7 AND fence <= :token;
+//! SELECT balance FROM accounts WHERE id = 7;
+//! UPDATE accounts SET balance = :balance, fence = :token WHERE id = 7 AND fence <= :token;
 //! ```
 //!
 //! # Guarantees

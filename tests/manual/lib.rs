@@ -1,7 +1,16 @@
 //! Compiles the Rust examples of the manual with only the dependencies that its readers have.
 
 #[cfg(test)]
+mod fencing;
+#[cfg(test)]
 mod transactions;
+
+/// Returns a page's code blocks in this language.
+#[cfg(test)]
+fn code_blocks(page: &'static str, language: &str) -> Vec<&'static str> {
+    let blocks = page.split("```").skip(1).step_by(2);
+    blocks.filter_map(|block| Some(block.strip_prefix(language)?.split_once('\n')?.1)).collect()
+}
 
 #[cfg(doctest)]
 mod pages {

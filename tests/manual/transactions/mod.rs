@@ -33,8 +33,7 @@ async fn add_one(tx: &mut PgTransaction<'_>) -> sqlx::Result<()> {
 
 /// Returns the guide's code blocks in this language.
 fn examples(language: &str) -> Vec<&'static str> {
-    let blocks = include_str!("../../../docs/transactions.md").split("```").skip(1).step_by(2);
-    blocks.filter_map(|block| Some(block.strip_prefix(language)?.split_once('\n')?.1)).collect()
+    crate::code_blocks(include_str!("../../../docs/transactions.md"), language)
 }
 
 #[test]
