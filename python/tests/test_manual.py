@@ -75,6 +75,18 @@ def test_fastapi(redis: Server, folder: Path) -> None:
             raised.value.close()
 
 
+def test_a_stream_releases_its_lock_when_the_client_hangs_up(redis: Server, folder: Path) -> None:
+    with (folder / "export.py").open("a") as source:
+        source.write("import gc; gc.disable()\n")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        command = ["uvicorn", "export:app", "--fd", listener.fileno()]
+        client = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with running(*command, cwd=folder, env=redis.environment, pass_fds=[listener.fileno()]):
+            with client.open(f"http://127.0.0.1:{listener.getsockname()[1]}/export", None, TIMEOUT) as answer:
+                assert answer.readline() == b"0\n" and redis.holders("export") != []
+            until(lambda: redis.holders("export") == [])
+
+
 KEEPING_TASK = """
 kept = locks.semaphore("kept", 2, ttl="1h")
 signals.worker_process_init.connect(lambda **_: kept.acquire() and None, weak=False)
