@@ -19,7 +19,7 @@ Send one report an hour, even though cron starts this line on every machine:
 Send a report at 9:00 and 17:00 on weekdays, without cron:
   polylock run report --schedule '0 9,17 * * 1-5' --repeat -- send-report
 Put >, | and && inside COMMAND, or they also apply when the job is skipped:
-  polylock run backup --once-per 1d -- sh -c 'dump > file && upload file'";
+  polylock run backup --schedule '0 3 * * *' -- sh -c 'dump > f && upload f'";
 
 pub(super) const RUN_HELP: &str = "\
 COMMAND receives POLYLOCK_NAME and POLYLOCK_FENCING_TOKEN in its environment. With --schedule, --once-per or \

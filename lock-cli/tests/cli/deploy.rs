@@ -20,7 +20,7 @@ fn deploy(file: &str) -> String {
 }
 
 /// Creates a folder with `polylock`, and with programs that write their names into `ran`.
-fn programs(dir: &TestDir) -> PathBuf {
+pub(crate) fn programs(dir: &TestDir) -> PathBuf {
     let folder = dir.path("bin");
     fs::create_dir(&folder).unwrap();
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_polylock"), folder.join("polylock")).unwrap();
@@ -42,7 +42,7 @@ fn commands(file: &str) -> Vec<String> {
 }
 
 /// Returns the crontabs that the manual and `deploy/` tell users to give to the system's cron.
-fn crontabs() -> Vec<String> {
+pub(crate) fn crontabs() -> Vec<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let files = ["", "deploy", "docs", "docs/reference", "lock-cli"]
         .into_iter()
@@ -55,6 +55,16 @@ fn crontabs() -> Vec<String> {
         crontabs.extend(blocks.filter(|block| block.contains("polylock run")).map(str::to_owned));
     }
     crontabs
+}
+
+/// A job that is due before cron starts it raises `PolylockJobLate`.
+#[test]
+fn every_crontab_starts_its_jobs_when_they_are_due() {
+    for line in crontabs().concat().lines().filter(|line| line.contains(" polylock run ")) {
+        let times = line.split(" polylock run ").next().unwrap().trim();
+        let is_hourly = times == "0 * * * *" && line.contains("--once-per 1h");
+        assert!(is_hourly || line.contains(&format!("--schedule '{times}'")), "{line}");
+    }
 }
 
 #[test]

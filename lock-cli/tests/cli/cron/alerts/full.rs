@@ -12,30 +12,24 @@ use jiff::Timestamp;
 use lock_conformance::ServerAction;
 
 use super::*;
+use crate::deploy;
 
 #[test]
 #[ignore = "slow: run `cargo xtask test --full`"]
 fn nothing_fires_in_a_healthy_run_a_rolling_restart_an_edit_or_a_pause() {
     let (mut app, start) = (Deployment::start(5, ""), Instant::now());
-    // Observe the deployment for 25 seconds, which is longer than the delay of any alert rule.
-    let observe = |app: &Deployment| {
-        app.prometheus.wait_for(&format!(
-            "polylock_job_list_timestamp_seconds > {}",
-            Timestamp::now().as_second() + 25
-        ));
-    };
     let overlapping = "# name: long\n# polylock: --overlap\n*/5 * * * * * sleep 7\n";
     app.reload(&(app.dir.read("crontab").replace("*/5", "*/6") + overlapping));
-    observe(&app);
+    app.prometheus.outlast_all_delays();
     for number in [0, 1] {
         app.stop_replica(number);
         app.replicas[number] = app.replica(number);
         until("it is ready", || matches!(http::get(&app.addresses[number], "/metrics"), Some((200, _))));
     }
-    observe(&app);
+    app.prometheus.outlast_all_delays();
     for action in ["pause", "resume"] {
         app.polylock(&[action, "n"]);
-        observe(&app);
+        app.prometheus.outlast_all_delays();
     }
     assert_eq!(app.prometheus.fired_since(start), BTreeSet::new(), "{}", app.dir.read("err"));
 }
@@ -216,22 +210,14 @@ fn the_list_of_jobs_is_full() {
 #[test]
 #[ignore = "slow: run `cargo xtask test --full`"]
 fn the_file_for_the_textfile_collector_is_no_longer_updated() {
-    let (app, collector) = (Deployment::start(5, ""), TcpListener::bind("127.0.0.1:0").unwrap());
+    let app = Deployment::start(5, "");
     let update = || {
         app.write("new", &app.polylock(&["jobs", "--prometheus"]));
         fs::rename(app.dir.path("new"), app.dir.path("metrics")).unwrap();
     };
     update();
-    app.prometheus.scrape(&[collector.local_addr().unwrap().to_string()]);
     let file = app.dir.path("metrics");
-    thread::spawn(move || {
-        for mut client in collector.incoming().flatten() {
-            BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
-            let metrics = fs::read_to_string(&file).unwrap_or_default();
-            let _ =
-                write!(client, "HTTP/1.0 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\n\r\n{metrics}");
-        }
-    });
+    app.prometheus.scrape(&[serve(move || fs::read_to_string(&file).unwrap_or_default())]);
     app.prometheus.fires("MetricsStale");
     thread::scope(|scope| {
         let cleared = scope.spawn(|| app.prometheus.clears());
@@ -240,4 +226,50 @@ fn the_file_for_the_textfile_collector_is_no_longer_updated() {
             thread::sleep(std::time::Duration::from_secs(1));
         }
     });
+}
+
+#[test]
+#[ignore = "slow: run `cargo xtask test --full`"]
+fn the_nightly_job_of_the_manual_raises_nothing_between_midnight_and_its_start() {
+    const HOUR: i64 = 3600;
+    let crontabs = deploy::crontabs().concat();
+    let line = crontabs.lines().find_map(|line| line.strip_prefix("0 3 * * *")).unwrap();
+    // Choose a time zone in which it is now between 01:00 and 02:00.
+    let now = Timestamp::now().as_second();
+    let zone = format!("Etc/GMT{:+}", (now / HOUR + 11) % 24 - 12);
+    let (dir, since_last_run) = (TestDir::new(), 22 * HOUR + now % HOUR);
+    let path = format!("{}:/usr/bin:/bin", deploy::programs(&dir).display());
+    for ago in [since_last_run + 24 * HOUR, since_last_run] {
+        let mut cron = Command::new("faketime");
+        cron.args(["--exclude-monotonic", "-f", &format!("-{ago}"), "sh", "-c", line])
+            .current_dir(dir.path(""));
+        let output =
+            cron.envs([("PATH", &path), ("TZ", &zone), ("POLYLOCK_URL", &dir.url())]).output().unwrap();
+        assert_eq!(code(&output), 0, "{output:?}");
+    }
+    assert_eq!(dir.read("ran"), "dump\nupload\n".repeat(2));
+
+    let url = dir.url();
+    let prometheus = Prometheus::start(&[serve(move || ask(&url, &["jobs", "--prometheus"]).1)]);
+    prometheus.wait_for("polylock_job_paused unless on () ALERTS{alertname='PolylockMetricsMissing'}");
+    let start = Instant::now();
+    prometheus.outlast_all_delays();
+    assert_eq!(prometheus.fired_since(start), BTreeSet::new());
+}
+
+/// Serves metrics as the node exporter's textfile collector does, and returns its address.
+fn serve(metrics: impl Fn() -> String + Send + 'static) -> String {
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = collector.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for mut client in collector.incoming().flatten() {
+            BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = write!(
+                client,
+                "HTTP/1.0 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\n\r\n{}",
+                metrics()
+            );
+        }
+    });
+    address
 }

@@ -68,6 +68,12 @@ impl Prometheus {
         self.wait_for("polylock_job_paused unless on () ALERTS");
     }
 
+    /// Waits for 25 seconds of metrics, which is longer than the delay of any rule.
+    pub(super) fn outlast_all_delays(&self) {
+        let end = jiff::Timestamp::now().as_second() + 25;
+        self.wait_for(&format!("polylock_job_list_timestamp_seconds > {end}"));
+    }
+
     /// Returns the alerts that have fired at any time since then.
     pub(super) fn fired_since(&self, then: Instant) -> BTreeSet<String> {
         let alerts =
