@@ -44,6 +44,15 @@ impl Cost {
         })
     }
 
+    pub(super) fn typical(self) -> f64 {
+        self.typical
+    }
+
+    /// Returns the costs of the best and the worst round.
+    pub(super) fn range(self) -> [f64; 2] {
+        [self.best, self.worst]
+    }
+
     fn beats(self, other: Self) -> bool {
         self.worst < other.best && self.typical * NOISE < other.typical
     }
@@ -95,7 +104,7 @@ pub(super) fn conclusion(candidates: &[Candidate], rounds: usize) -> String {
 
 /// Returns the candidates that are not clearly beaten in the cost at `index`. Returns `None` if that cost was measured
 /// for fewer than two candidates, or is unbounded for all.
-fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
+pub(super) fn fastest(candidates: &[Candidate], index: usize) -> Option<Vec<&str>> {
     let costs: Vec<_> =
         candidates.iter().filter_map(|it| Some((it.name.as_str(), it.costs[index]?))).collect();
     let unbeaten = costs.iter().filter(|(_, own)| !costs.iter().any(|(_, other)| other.beats(*own)));

@@ -2,7 +2,9 @@
 //!
 //! A report opens with a summary that compares the servers, followed by one section for each workload.
 
+mod axis;
 pub(crate) mod cell;
+mod chart;
 mod conclusion;
 pub(crate) mod escape;
 mod html;
@@ -10,10 +12,13 @@ pub(crate) mod markdown;
 pub(crate) mod number;
 pub(crate) mod page;
 mod plot;
+mod ranking;
 pub(crate) mod ratio;
 pub(crate) mod row;
+mod skipped;
 mod summary;
 pub(crate) mod terminal;
+mod workload_charts;
 
 #[cfg(feature = "suite")]
 pub use crate::suite::page::{manual, suite_tables, write_manual};

@@ -1,9 +1,12 @@
 //! Number formatting.
 
+/// The text that stands for a figure that is not known.
+pub(super) const UNKNOWN: &str = "–";
+
 /// Formats a value with about three digits: `0.123`, `4.56`, `78.9`, `1,234`. Extreme values use a power of
 /// ten, and unknown values are shown as `–`.
 pub(crate) fn number(value: impl Into<Option<f64>>) -> String {
-    let Some(value) = value.into().filter(|value| value.is_finite()) else { return "–".to_owned() };
+    let Some(value) = value.into().filter(|value| value.is_finite()) else { return UNKNOWN.to_owned() };
     let decimals = match value.abs() {
         0.0 => 0,
         size if size >= 1e12 => return format!("{value:.2e}"),
@@ -29,7 +32,8 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-fn thousands(number: &str) -> String {
+/// Inserts commas into the whole part of a formatted number.
+pub(super) fn thousands(number: &str) -> String {
     let whole = number.find('.').unwrap_or(number.len());
     let mut grouped = String::new();
     for (index, symbol) in number.char_indices() {

@@ -1,8 +1,12 @@
-//! The content of a report, independent of its format: sections with a few sentences and a table each.
+//! The content of a report, independent of its format: sections with a few sentences, tables and charts.
 
 use std::collections::BTreeMap;
 
-use super::row::{Row, figures, server};
+use super::{
+    chart::Chart,
+    row::{Row, figures, server},
+    skipped, workload_charts,
+};
 use crate::results::{Results, Workload};
 
 pub(crate) struct Section {
@@ -12,14 +16,28 @@ pub(crate) struct Section {
     /// The section's introduction, in lines of at most 100 columns.
     pub(crate) text: &'static str,
     pub(crate) tables: Vec<Table>,
-    /// The measurements that the tables are about, for plots.
-    pub(crate) rows: Vec<Row>,
+    /// The charts that compare the servers. Only the HTML report shows charts.
+    pub(crate) charts: Vec<Chart>,
+    pub(crate) contests: Vec<Contest>,
+}
+
+/// The charts that compare the contenders on one server.
+pub(crate) struct Contest {
+    pub(super) server: String,
+    pub(super) charts: Vec<Chart>,
 }
 
 impl Section {
     /// Creates a section that has only a table.
     pub(crate) fn of_table(title: &'static str, table: Table) -> Self {
-        Self { title, conclusion: String::new(), text: "", tables: vec![table], rows: Vec::new() }
+        Self {
+            title,
+            conclusion: String::new(),
+            text: "",
+            tables: vec![table],
+            charts: Vec::new(),
+            contests: Vec::new(),
+        }
     }
 
     /// Breaks the conclusion into lines of at most 100 columns, each with a line end.
@@ -61,16 +79,16 @@ pub(crate) fn sections(results: &Results) -> Vec<Section> {
     measurements.sort_by_key(|it| (it.server, it.contender.kind, &it.contender.name));
     let mut workloads: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for measurement in measurements {
-        workloads.entry(measurement.workload).or_default().push(Row::new(results, measurement));
+        workloads.entry(measurement.workload).or_default().extend(Row::new(results, measurement));
     }
     let mut sections = vec![how_to_read()];
-    sections.extend(workloads.into_iter().map(|(workload, rows)| section(workload, rows)));
+    sections.extend(workloads.into_iter().map(|(workload, rows)| section(results, workload, &rows)));
     sections.extend([setting(results), servers(results)]);
     sections
 }
 
 fn how_to_read() -> Section {
-    let words = [
+    let terms = [
         ("latency", "the median time to acquire and release a lock that nobody else wants"),
         ("throughput", "how many locks 64 tasks of one process acquire and release per second"),
         (
@@ -106,11 +124,15 @@ fn how_to_read() -> Section {
         ),
         ("p50, p99", "the median and the 99th percentile"),
     ];
-    pairs("How to read it", words.map(|(word, meaning)| (word, meaning.to_owned())).into())
+    pairs(
+        "How to read it",
+        ["term", "meaning"],
+        terms.map(|(term, meaning)| (term, meaning.to_owned())).into(),
+    )
 }
 
-fn section(workload: Workload, rows: Vec<Row>) -> Section {
-    let figures = figures(&rows);
+fn section(results: &Results, workload: Workload, rows: &[Row]) -> Section {
+    let figures = figures(rows);
     let heads = figures.iter().map(|(figure, unit)| numbers(format!("{figure}\n{unit}").trim()));
     let line = |row: &Row| {
         let cells = figures.iter().map(|(figure, unit)| row.text(figure, unit));
@@ -125,8 +147,15 @@ fn section(workload: Workload, rows: Vec<Row>) -> Section {
         columns: ["server", "contender", "note"].map(words).into(),
         lines: rows.iter().filter(|row| !row.note.is_empty()).map(note).collect(),
     };
-    let tables = [measured, notes].into_iter().filter(|table| !table.lines.is_empty()).collect();
-    Section { title: workload.title(), conclusion: String::new(), text: meaning(workload), tables, rows }
+    let tables = [measured, notes].into_iter().filter(|table| !table.lines.is_empty());
+    Section {
+        title: workload.title(),
+        conclusion: String::new(),
+        text: meaning(workload),
+        tables: tables.chain(skipped::servers(results, workload)).collect(),
+        charts: workload_charts::across_servers(workload, rows),
+        contests: workload_charts::contests(workload, rows),
+    }
 }
 
 /// Explains what a workload does and what its results mean.
@@ -166,6 +195,7 @@ fn setting(results: &Results) -> Section {
     let seconds = |seconds: f64| format!("{seconds} s");
     pairs(
         "Where, and how",
+        ["setting", "value"],
         vec![
             ("made", results.made.clone()),
             ("commit", results.commit.clone().unwrap_or_else(|| "unknown".to_owned())),
@@ -183,9 +213,9 @@ fn setting(results: &Results) -> Section {
     )
 }
 
-fn pairs(title: &'static str, pairs: Vec<(&str, String)>) -> Section {
+fn pairs(title: &'static str, heads: [&str; 2], pairs: Vec<(&str, String)>) -> Section {
     let lines = pairs.into_iter().map(|(word, meaning)| vec![word.to_owned(), meaning]).collect();
-    let table = Table { columns: vec![words("what"), words("value")], lines };
+    let table = Table { columns: heads.map(words).into(), lines };
     Section::of_table(title, table)
 }
 
@@ -198,5 +228,7 @@ fn servers(results: &Results) -> Section {
         columns: ["server", "version", "a write survives", "servers", "URL"].map(words).into(),
         lines: results.servers.iter().enumerate().map(line).collect(),
     };
-    Section::of_table("Servers", table)
+    let mut section = Section::of_table("Servers", table);
+    section.tables.extend(skipped::contenders(results));
+    section
 }

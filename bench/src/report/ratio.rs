@@ -19,7 +19,7 @@ pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell
     let (_, standard) = beside.filter_map(standard).max_by(|(one, _), (other, _)| one.total_cmp(other))?;
     let Spread { overall, least, most } = Spread::of_ratio(measurement, standard)?;
     let text = format!("{overall:.2}x ({least:.2}-{most:.2})");
-    Some(Cell { figure, unit, text, values: vec![least, overall, most] })
+    Some(Cell { figure, unit, text, value: Some(overall), range: Some([least, most]) })
 }
 
 /// A figure over all rounds, and a range that contains it and the value of every round.

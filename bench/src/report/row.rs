@@ -14,26 +14,28 @@ pub(crate) struct Row {
     pub(crate) server: String,
     pub(crate) contender: String,
     pub(crate) kind: Kind,
-    /// The row's figures. If nothing was measured, this list is empty and `note` gives the reason.
+    /// The row's figures. If the measurement failed, this list is empty and `note` gives the reason.
     pub(crate) cells: Vec<Cell>,
     pub(crate) note: String,
+    pub(crate) broke_guarantee: bool,
 }
 
 impl Row {
-    pub(crate) fn new(results: &Results, measurement: &Measurement) -> Self {
-        let (cells, note) = match &measurement.outcome {
+    /// Returns `None` if the measurement was skipped.
+    pub(crate) fn new(results: &Results, measurement: &Measurement) -> Option<Self> {
+        let (cells, note, broke_guarantee) = match &measurement.outcome {
             Outcome::Measured(figures) => {
-                let note = unkept(figures, measurement).or_else(|| commands(figures));
-                (
-                    cells(figures).into_iter().chain(ratio(results, measurement)).collect(),
-                    note.unwrap_or_default(),
-                )
+                let cells = cells(figures).into_iter().chain(ratio(results, measurement)).collect();
+                match unkept(figures, measurement) {
+                    Some(violation) => (cells, violation, true),
+                    None => (cells, commands(figures).unwrap_or_default(), false),
+                }
             }
-            Outcome::Failed(why) => (Vec::new(), format!("failed: {why}")),
-            Outcome::Absent(why) => (Vec::new(), format!("absent: {why}")),
+            Outcome::Failed(why) => (Vec::new(), format!("failed: {why}"), false),
+            Outcome::Absent(_) => return None,
         };
         let contender = &measurement.contender;
-        Self {
+        Some(Self {
             server: server(results, measurement.server),
             contender: match contender.kind {
                 Kind::Peer => format!("{} {} ({})", contender.name, contender.version, contender.language),
@@ -42,20 +44,24 @@ impl Row {
             kind: contender.kind,
             cells,
             note,
-        }
+            broke_guarantee,
+        })
+    }
+
+    pub(crate) fn cell(&self, figure: &str, unit: &str) -> Option<&Cell> {
+        self.cells.iter().find(|cell| (cell.figure, cell.unit) == (figure, unit))
     }
 
     /// Returns the text of a cell, which is empty if the figure was not measured.
     pub(crate) fn text(&self, figure: &str, unit: &str) -> String {
-        let cell = self.cells.iter().find(|cell| (cell.figure, cell.unit) == (figure, unit));
-        cell.map(|cell| cell.text.clone()).unwrap_or_default()
+        self.cell(figure, unit).map(|cell| cell.text.clone()).unwrap_or_default()
     }
 }
 
 /// Returns the figure and unit of every column that these rows use.
-pub(crate) fn figures<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Vec<(&'static str, &'static str)> {
+pub(crate) fn figures(rows: &[Row]) -> Vec<(&'static str, &'static str)> {
     let mut figures = Vec::new();
-    for cell in rows.into_iter().flat_map(|row| &row.cells) {
+    for cell in rows.iter().flat_map(|row| &row.cells) {
         if !figures.contains(&(cell.figure, cell.unit)) {
             figures.push((cell.figure, cell.unit));
         }
@@ -78,16 +84,16 @@ pub(crate) fn server(results: &Results, index: usize) -> String {
 
 fn cells(figures: &Figures) -> Vec<Cell> {
     match figures {
-        Figures::Uncontended { acquire, release, pair, .. } => vec![
+        Figures::Uncontended { acquire, release, pair, rounds } => vec![
             Cell::new("acquire", "p50 µs", acquire.p50),
             Cell::new("acquire", "p99 µs", acquire.p99),
             Cell::new("release", "p50 µs", release.p50),
             Cell::new("release", "p99 µs", release.p99),
-            Cell::new("pair", "p50 µs", pair.p50),
+            Cell::of_rounds("pair", "p50 µs", pair.p50, rounds),
             Cell::new("pair", "p99 µs", pair.p99),
         ],
-        Figures::Throughput { pairs_per_second, cpu_us_per_pair, .. } => vec![
-            Cell::new("pairs", "1/s", *pairs_per_second),
+        Figures::Throughput { pairs_per_second, cpu_us_per_pair, rounds } => vec![
+            Cell::of_rounds("pairs", "1/s", *pairs_per_second, rounds),
             Cell::new("client CPU", "µs/pair", *cpu_us_per_pair),
         ],
         Figures::Handover {
@@ -97,9 +103,10 @@ fn cells(figures: &Figures) -> Vec<Cell> {
             shares,
             longest_wait_ms,
             server_cpu_us,
+            rounds,
             ..
         } => vec![
-            Cell::new("hand-overs", "1/s", *handovers_per_second),
+            Cell::of_rounds("hand-overs", "1/s", *handovers_per_second, rounds),
             Cell::new("acquired", "1/s", *acquisitions_per_second),
             Cell::new("time", "p50 µs", time.p50),
             Cell::new("time", "p99 µs", time.p99),
@@ -142,7 +149,7 @@ fn cells(figures: &Figures) -> Vec<Cell> {
                 Cell::new("take-over", "p50 ms", middle(|takeover| takeover.took_ms)),
                 Cell::new("after lease", "p50 ms", middle(after_lease)),
                 Cell::new("after lease", "max ms", takeovers.iter().map(after_lease).reduce(f64::max)),
-                Cell { figure: "promised", unit: "max ms", text: promised, values: Vec::new() },
+                Cell::text("promised", "max ms", promised),
             ]
         }
     }
@@ -152,10 +159,9 @@ fn cells(figures: &Figures) -> Vec<Cell> {
 fn even_shares(shares: &[u64]) -> Cell {
     let even = shares.iter().sum::<u64>() as f64 / shares.len() as f64;
     let ends = [shares.iter().min(), shares.iter().max()].into_iter().flatten();
-    let values: Vec<_> =
-        ends.map(|share| *share as f64 * 100.0 / even).filter(|part| part.is_finite()).collect();
-    let texts: Vec<_> = values.iter().map(|part| format!("{part:.0}")).collect();
-    Cell { figure: "shares", unit: "%", text: texts.join("-"), values }
+    let parts = ends.map(|share| *share as f64 * 100.0 / even).filter(|part| part.is_finite());
+    let texts: Vec<_> = parts.map(|part| format!("{part:.0}")).collect();
+    Cell::text("shares", "%", texts.join("-"))
 }
 
 /// Lists the commands that the server ran during the wait.

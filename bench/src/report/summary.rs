@@ -1,11 +1,13 @@
-//! The opening of a report: one table that compares the servers, and the warnings of the run.
+//! The opening of a report: charts and a table that compare the servers, and the warnings of the run.
 
 use polylock::guarantees::{Guarantees, Scope};
 
 use super::{
+    chart::{Bar, Colour, FAILED},
     conclusion::{Candidate, Cost, conclusion, list},
-    number::number,
+    number::{UNKNOWN, number},
     page::{Section, Table, numbers, words},
+    ranking,
     row::server,
 };
 use crate::{
@@ -33,19 +35,22 @@ pub(super) fn sections(comparison: &Comparison) -> Vec<Section> {
 
 fn summary(Comparison { results, guarantees, .. }: &Comparison) -> Section {
     let (mut lines, mut candidates, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    let mut starved = Vec::new();
+    let (mut starved, mut bars) = (Vec::new(), Vec::new());
     for (index, described) in results.servers.iter().enumerate() {
         let (name, guarantees) = (server(results, index), guarantees.get(&index).copied());
         let ours =
             || results.measurements.iter().filter(|it| it.server == index && it.contender.kind == Kind::Ours);
         let figures = [Workload::Uncontended, Workload::Throughput, Workload::HandoverBetween]
-            .map(|workload| figure(ours().find(|it| it.workload == workload)));
+            .map(|workload| figure(&name, ours().find(|it| it.workload == workload)));
         let mut costs = figures.each_ref().map(|(_, cost)| *cost);
         if ours().any(has_starved_a_waiter) {
             costs[2] = Some(Cost::UNBOUNDED);
             starved.push(name.clone());
         }
-        let [latency, throughput, handover] = figures.map(|(text, _)| text);
+        let own = figures.map(|(bar, _)| bar);
+        let [latency, throughput, handover] =
+            own.each_ref().map(|bar| bar.value.map_or_else(str::to_owned, number));
+        bars.push(own);
         lines.push(vec![
             name.clone(),
             described.version.clone(),
@@ -83,7 +88,8 @@ fn summary(Comparison { results, guarantees, .. }: &Comparison) -> Section {
         numbers("hand-over\nµs"),
         words("survives"),
     ];
-    Section { conclusion, text: TEXT, ..Section::of_table("Summary", Table { columns, lines }) }
+    let charts = ranking::charts(bars, &candidates, results.settings.rounds);
+    Section { conclusion, text: TEXT, charts, ..Section::of_table("Summary", Table { columns, lines }) }
 }
 
 fn has_failed(measurement: &Measurement) -> bool {
@@ -101,23 +107,36 @@ fn has_starved_a_waiter(measurement: &Measurement) -> bool {
     shares.iter().min().zip(shares.iter().max()).is_some_and(|(least, most)| (least + 1) * 10 <= *most)
 }
 
-/// Returns the text of a cell, and the cost by which the server is ranked.
-fn figure(measurement: Option<&Measurement>) -> (String, Option<Cost>) {
+/// Returns a server's figure as a bar, and the cost by which the server is ranked.
+fn figure(server: &str, measurement: Option<&Measurement>) -> (Bar, Option<Cost>) {
     let times = |rates: &[f64]| rates.iter().map(|rate| rate.recip()).collect();
-    match measurement.map(|it| &it.outcome) {
-        _ if measurement.is_some_and(has_failed) => ("failed".into(), None),
+    let of_time = |time, rounds| {
+        let cost = Cost::new(time, rounds);
+        (Ok(time), cost.map(Cost::range), cost)
+    };
+    let (value, range, cost) = match measurement.map(|it| &it.outcome) {
+        _ if measurement.is_some_and(has_failed) => (Err(FAILED), None, None),
         Some(Outcome::Measured(Figures::Uncontended { pair, rounds, .. })) => {
-            (number(pair.p50), Cost::new(pair.p50, rounds.clone()))
+            of_time(pair.p50, rounds.clone())
         }
         Some(Outcome::Measured(Figures::Throughput { pairs_per_second: rate, rounds, .. })) => {
-            (number(*rate), Cost::new(rate.recip(), times(rounds)))
+            let cost = Cost::new(rate.recip(), times(rounds));
+            (Ok(*rate), cost.map(Cost::range).map(|[best, worst]| [worst.recip(), best.recip()]), cost)
         }
         Some(Outcome::Measured(Figures::Handover { time, rounds, .. })) if time.count > 0 => {
-            (number(time.p50), Cost::new(time.p50, times(rounds)))
+            of_time(time.p50, times(rounds))
         }
-        Some(Outcome::Absent(_)) => ("skipped".into(), None),
-        _ => (number(None), None),
-    }
+        Some(Outcome::Absent(_)) => (Err("skipped"), None, None),
+        _ => (Err(UNKNOWN), None, None),
+    };
+    let bar = Bar {
+        name: server.into(),
+        colour: Colour::Of(Kind::Ours),
+        value: value.and_then(|value| if value.is_finite() { Ok(value) } else { Err(UNKNOWN) }),
+        range: range.filter(|ends| ends.iter().all(|end| end.is_finite())),
+        remark: String::new(),
+    };
+    (bar, cost)
 }
 
 fn survived(guarantees: Option<Guarantees>) -> String {

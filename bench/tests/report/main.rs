@@ -1,5 +1,6 @@
 //! Tests the content of the reports, for ordinary and unusual results.
 
+mod charts;
 mod fleet;
 mod hostile;
 mod manual;

@@ -1,12 +1,12 @@
-//! Tests the HTML report: the resources that it loads, its accessibility and its plots.
+//! Tests the HTML report: the resources that it loads, its accessibility and its layout.
 
 use lock_bench::{
     report::{html, markdown, table},
-    results::{Kind, Workload},
+    results::Workload,
 };
 use roxmltree::{Document, Node};
 
-use crate::{elements, heading_depth, hostile, measured, parsed, sample};
+use crate::{elements, heading_depth, hostile, parsed, sample};
 
 #[test]
 fn the_page_loads_nothing_and_runs_nothing() {
@@ -61,16 +61,12 @@ fn readable(document: &Document<'_>) {
         depth = next;
     }
 
-    for plot in elements(document, "svg") {
-        assert_eq!(plot.attribute("role"), Some("img"));
-        assert!(plot.attribute("aria-label").is_some_and(|label| !label.is_empty()));
-        assert_eq!(
-            (plot.attribute("width"), plot.attribute("height")),
-            (None, None),
-            "it scales to the page"
-        );
-        let described = plot.children().find(|node| node.has_tag_name("desc")).and_then(|node| node.text());
-        assert!(described.is_some_and(|text| text.contains(": ")), "{described:?}");
+    for drawing in elements(document, "svg") {
+        assert_eq!(drawing.attribute("viewBox"), None, "text must not shrink on a narrow screen");
+        if drawing.attribute("aria-hidden").is_none() {
+            assert_eq!(drawing.attribute("role"), Some("img"));
+            assert!(drawing.attribute("aria-label").is_some_and(|label| !label.is_empty()));
+        }
     }
 
     let ids: Vec<_> = document.descendants().filter_map(|node| node.attribute("id")).collect();
@@ -78,13 +74,13 @@ fn readable(document: &Document<'_>) {
         assert_eq!(ids.iter().filter(|id| **id == &link[1..]).count(), 1, "{link}");
     }
     for table in elements(document, "table") {
-        let class = table.parent().and_then(|parent| parent.attribute("class"));
-        assert_eq!(class, Some("scroll"), "a wide table scrolls in its own box");
+        let columns = table.descendants().filter(|node| node.has_tag_name("th")).count();
+        assert_eq!(table.has_attribute("class"), columns > 2, "a wide table is stacked on a narrow screen");
     }
 }
 
 #[test]
-fn every_plot_has_a_table_in_its_section() {
+fn every_chart_has_a_table_in_its_section() {
     let page = html(&sample::results());
     let document = parsed(&page);
     let mut plotted = 0;
@@ -95,11 +91,11 @@ fn every_plot_has_a_table_in_its_section() {
             assert!(has("table"));
         }
     }
-    assert_eq!(plotted, 8, "eight workloads");
+    assert_eq!(plotted, 9, "the summary and eight workloads");
 }
 
 #[test]
-fn plots_leave_their_colours_to_the_style_sheet_which_has_some_for_a_dark_screen() {
+fn charts_leave_their_colours_to_the_style_sheet_which_has_some_for_a_dark_screen() {
     let page = html(&sample::results());
     let document = parsed(&page);
     for node in elements(&document, "svg").flat_map(|svg| svg.descendants()) {
@@ -113,33 +109,10 @@ fn plots_leave_their_colours_to_the_style_sheet_which_has_some_for_a_dark_screen
 }
 
 #[test]
-fn the_labels_of_an_axis_fit_into_their_plot_and_do_not_overlap() {
-    let mut results = sample::results();
-    for (server, rate) in [(0, 0.000_02), (1, 9e9)] {
-        results.measurements.push(measured(
-            server,
-            Workload::Throughput,
-            Kind::Ours,
-            sample::throughput(rate, 1.0),
-        ));
-    }
-    let page = html(&results);
-    for plot in elements(&parsed(&page), "svg") {
-        let view: Vec<f64> =
-            plot.attribute("viewBox").unwrap().split(' ').map(|it| it.parse().unwrap()).collect();
-        let mut right = view[0];
-        for label in plot.children().filter(|node| node.attribute("class") == Some("scale")) {
-            // A digit of a wide font takes 8 units.
-            let width = 8.0 * label.text().unwrap().len() as f64;
-            let before = match label.attribute("text-anchor") {
-                Some("start") => 0.0,
-                Some("end") => width,
-                _ => width / 2.0,
-            };
-            let left = label.attribute("x").unwrap().parse::<f64>().unwrap() - before;
-            assert!(left >= right, "{label:?}");
-            right = left + width;
-        }
-        assert!(view[0] < right && right <= view[0] + view[2], "{plot:?}");
-    }
+fn the_navigation_and_a_link_to_the_warnings_come_before_the_charts() {
+    let page = html(&sample::results());
+    let places = ["<nav>", "class=\"conclusion\"", "Read the 4 warnings", "<figure>", "id=\"warnings\""]
+        .map(|part| page.find(part).unwrap_or_else(|| panic!("{part}")));
+    assert!(places.is_sorted(), "{places:?}");
+    assert!(!html(&sample::one_backend()).contains("Read the"));
 }

@@ -12,7 +12,7 @@ use polylock::guarantees::{
 use crate::{elements, joined, measured, parsed, sample, text_of};
 
 /// Compares redis and etcd, given the time of an operation and the faults that each survives.
-fn comparison(servers: [(f64, &[Fault]); 2]) -> Comparison {
+pub(crate) fn comparison(servers: [(f64, &[Fault]); 2]) -> Comparison {
     let mut comparison = Comparison::from(sample::empty());
     comparison.results.servers = sample::results().servers[1..3].to_vec();
     for (index, (time, faults)) in servers.into_iter().enumerate() {

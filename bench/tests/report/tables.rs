@@ -123,7 +123,7 @@ fn nothing_is_said_about_what_was_not_measured() {
 }
 
 #[test]
-fn every_report_describes_every_outcome() {
+fn every_report_describes_every_failure() {
     let results = sample::results();
     let page = html(&results);
     let texts = text_of(&parsed(&page));
@@ -131,13 +131,44 @@ fn every_report_describes_every_outcome() {
         for words in [
             "failed: the session expired after 30 s",
             "failed: panicked: no node",
-            "absent: etcd3gw does not wait for a lock that is held",
-            "absent: more names than open files are allowed",
             "two held the lock at once, 3 times",
             "select 18.5/s, get 2.00/s",
         ] {
             assert!(report.contains(words), "{words}\n{report}");
         }
+    }
+}
+
+#[test]
+fn a_skipped_measurement_is_explained_once_and_only_if_a_server_or_a_lock_is_missing() {
+    let mut results = sample::results();
+    results.measurements.retain(|it| it.workload != Workload::Crash);
+    for server in [2, 3] {
+        for (kind, name, workload, why) in [
+            (Kind::Ours, "polylock", Workload::Crash, "too few connections"),
+            (Kind::Cheapest, "cheapest", Workload::Waiting, "it does not wait"),
+        ] {
+            let (contender, outcome) = (contender(kind, name), Outcome::Absent(why.into()));
+            results.measurements.push(Measurement { server, workload, contender, outcome });
+        }
+    }
+    for report in [table(&results), markdown(&results), text_of(&parsed(&html(&results)))] {
+        for note in [
+            "polylock on etcd and zookeeper: too few connections",
+            "polylock on file: more names than open files are allowed",
+            "etcd3gw on etcd: etcd3gw does not wait for a lock that is held",
+        ] {
+            assert_eq!(report.matches(note).count(), 1, "{note}\n{report}");
+        }
+        assert!(!report.contains("absent") && !report.contains("it does not wait"), "{report}");
+    }
+}
+
+#[test]
+fn the_glossary_and_the_settings_have_headings_that_name_their_columns() {
+    let markdown = markdown(&sample::results());
+    for head in ["## How to read it\n\n| term | meaning |", "## Where, and how\n\n| setting | value |"] {
+        assert!(markdown.contains(head), "{head}\n{markdown}");
     }
 }
 

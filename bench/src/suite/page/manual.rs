@@ -125,7 +125,8 @@ fn contenders(results: &Results) -> Vec<Contender> {
     let chunks =
         measured.chunk_by(|one, other| one.server == other.server && one.contender == other.contender);
     let contenders = chunks.map(|own| {
-        let rows: Vec<_> = own.iter().map(|it| ((*it).clone(), Row::new(results, it))).collect();
+        let rows: Vec<_> =
+            own.iter().filter_map(|it| Some(((*it).clone(), Row::new(results, it)?))).collect();
         Contender {
             server: own[0].server,
             kind: own[0].contender.kind,
@@ -139,7 +140,7 @@ fn contenders(results: &Results) -> Vec<Contender> {
 impl Contender {
     fn cell(&self, (_, workload, figure, unit): Source) -> Option<&Cell> {
         let (_, row) = self.rows.iter().find(|(own, _)| own.workload == workload)?;
-        row.cells.iter().find(|cell| (cell.figure, cell.unit) == (figure, unit))
+        row.cell(figure, unit)
     }
 
     fn texts(&self, sources: &[Source]) -> Vec<String> {
@@ -308,7 +309,7 @@ fn groups(
     source: Source,
     is_other: fn(Kind) -> bool,
 ) -> Vec<Group> {
-    let value = |contender: &Contender| contender.cell(source)?.values.first().copied();
+    let value = |contender: &Contender| contender.cell(source)?.value;
     let group = |ours: &Contender| {
         let others = contenders.iter().filter(|other| other.server == ours.server && is_other(other.kind));
         Some((server(results, ours.server), [Some(value(ours)?), others.filter_map(value).reduce(f64::max)]))

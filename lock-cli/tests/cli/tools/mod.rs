@@ -33,7 +33,7 @@ fn expect(line: &str, url: &str, exit: i32, parts: &[&str]) -> String {
 #[track_caller]
 fn expect_complete_bench(url: &str) {
     let said = expect(BENCH, url, 0, &["cheapest"]);
-    assert!(!said.contains("could not") && !said.contains("absent"), "{said}");
+    assert!(!said.contains("could not") && !said.contains("skipped"), "{said}");
 }
 
 /// Checks that both tools refuse to start, and name the permission.
