@@ -22,7 +22,7 @@ pub(crate) const DOCUMENTED_USER: &str = "ACL SETUSER locks on >s3cr3t resetkeys
                      -@all +get +set +setrange +del +exists +pttl +pexpire +time +zadd +zrem +zscore +zrangebyscore \
                      +evalsha +eval +pubsub|numsub +publish +subscribe +unsubscribe +select";
 
-/// The additional permissions that the README lists for a cluster.
+/// The additional permissions that `docs/redis-topologies.md` lists for a cluster.
 const DOCUMENTED_FOR_CLUSTERS: &str = "+cluster|slots +asking";
 
 /// Returns the README without its line breaks.
@@ -333,7 +333,8 @@ async fn one_name_is_enough_for_a_cluster_with_tls() {
     node.ask::<()>("CLUSTER ADDSLOTSRANGE 0 16383");
     until("the node serves all slots", || node.ask::<String>("CLUSTER INFO").contains("cluster_state:ok"))
         .await;
-    assert!(readme().contains(&format!("`{DOCUMENTED_FOR_CLUSTERS}`")), "the README has other permissions");
+    let page = include_str!("../../../docs/redis-topologies.md");
+    assert!(page.contains(&format!("`{DOCUMENTED_FOR_CLUSTERS}`")), "the page has other permissions");
     node.ask::<()>(&format!("{DOCUMENTED_USER} {DOCUMENTED_FOR_CLUSTERS}"));
     let url = |host: &str| format!("rediss-cluster://locks:s3cr3t@{host}:{tls_port}?ca={certificate}");
     let backend = connect(&url("localhost")).await.unwrap();
