@@ -12,7 +12,9 @@ pub(super) fn stage(root: &Path, book: &Path) -> Result<Vec<String>> {
     if book.exists() {
         fs::remove_dir_all(book)?;
     }
-    write(&book.join("book.toml"), read(&root.join("book.toml"))?)?;
+    for file in ["book.toml", "docs/book.css", "docs/book.js"] {
+        write(&book.join(file), read(&root.join(file))?)?;
+    }
     let summary = read(&root.join("docs/SUMMARY.md"))?.replace("](", "](docs/").replace("docs/../", "");
     write(&book.join("pages/SUMMARY.md"), &summary)?;
     let pages: Vec<_> = relative_links(&summary, "](", ')').map(str::to_owned).collect();
