@@ -28,7 +28,7 @@ lock.
 
 The server is under full load for several minutes. Use an otherwise idle server with your production settings.
 
-The report opens with one table that compares your servers, and a conclusion. A difference within the noise is too close to call.
+The report opens with a comparison of your servers, and a conclusion. A difference within the noise is too close to call.
 
 The benchmark uses at most half of the connections that a server reports as free, and warns you if that reduces a \
 workload. It locks under a temporary prefix, or in temporary tables, and removes them at the end. Ctrl-C also removes \

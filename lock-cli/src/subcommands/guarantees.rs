@@ -74,7 +74,9 @@ const SCOPE: Property = (["who can use", "the locks"], |g| scope(g.scope).into()
 const WAITING: [Property; 4] = [
     (["after a crash", "the lock is free"], |g| takeover(g.takeover).into()),
     (["later than that", "by up to"], |g| {
-        humantime::format_duration(Duration::from_millis(g.expiry_lag.as_millis() as u64)).to_string()
+        let millis = g.expiry_lag.as_millis() as u64;
+        let rounded_up = if millis > 1000 { millis.next_multiple_of(1000) } else { millis };
+        humantime::format_duration(Duration::from_millis(rounded_up)).to_string()
     }),
     (["next", "process"], |g| fairness(g.fairness).into()),
     (["waiting", "processes"], |g| wakeup(g.wakeup).into()),
@@ -98,6 +100,8 @@ fn overview(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
         let titles: Vec<_> = properties.iter().map(|(title, _)| *title).collect();
         table(out, &titles, backends, |g| properties.iter().map(|(_, cell)| cell(g)).collect())
     };
+    writeln!(out, "These tables assume the worst settings, so even a default server often does")?;
+    writeln!(out, "better. To see what yours guarantees, run: polylock guarantees URL\n")?;
     properties(out, &[&[SCOPE][..], &FEATURES].concat())?;
     properties(out, &WAITING)?;
     let faults: Vec<_> = Fault::ALL.iter().map(Fault::to_string).collect();
@@ -109,8 +113,7 @@ fn overview(out: &mut dyn Write, backends: &[Backend]) -> io::Result<()> {
         let cell = |g: &Guarantees, fault| survives(g.scope, survived(g), fault).unwrap_or("-").into();
         table(out, &titles, backends, |g| Fault::ALL.iter().map(|fault| cell(g, *fault)).collect())?;
     }
-    writeln!(out, "A - means that the fault cannot happen. Your server may guarantee more,")?;
-    writeln!(out, "depending on its settings: polylock guarantees URL")
+    writeln!(out, "A - means that the fault cannot happen.")
 }
 
 fn table(
