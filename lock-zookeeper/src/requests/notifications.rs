@@ -50,11 +50,16 @@ impl Session {
                     Change::ClaimIsFirst => true,
                     Change::Unknown => false,
                     Change::SecondDeleted => {
-                        match self.watch_second(&entry, &node, &mut predecessor).await.ok()? {
-                            Listed::SamePredecessor => continue,
-                            Listed::First => true,
-                            Listed::Elsewhere => false,
+                        // A connection that is replaced never answers, so let the engine ask again on the new one.
+                        let connection = self.connection();
+                        let listed = tokio::select! {
+                            listed = self.watch_second(&entry, &node, &mut predecessor) => listed.ok()?,
+                            () = connection.replaced() => return None,
+                        };
+                        if listed == Listed::SamePredecessor {
+                            continue;
                         }
+                        listed == Listed::First
                     }
                 };
                 // Grant the lock only if the claim's own node is unchanged, because somebody may have deleted it.
