@@ -4,7 +4,7 @@
 //! holds the lock. The revision that created the key is the fencing token.
 //!
 //! ```text
-//! acquire   1. Put the key with a lease.  2. Check whether it is the oldest.  3. If not, watch the older keys.
+//! acquire   1. Put the key with a lease.  2. Check whether it is the oldest.  3. If not, watch the queue.
 //! renew     Keep the lease alive, and confirm that the key still exists.
 //! release   Delete the key.
 //! ```
@@ -12,8 +12,12 @@
 //! `acquire` does not block. It returns `Busy` with a notification, and the engine calls it again for the same claim
 //! when the notification fires, or in time to renew the lease.
 //!
-//! There is one addition to the recipe. A claim that finds the lock free does not create a key of its own, but the
-//! lock's fixed [`uncontended`](Keys::uncontended) key, which keeps deleted keys from slowing etcd down.
+//! There are two additions to the recipe:
+//!
+//! - An exclusive claim that finds the lock free creates the lock's fixed [`uncontended`](Keys::uncontended) key instead
+//!   of its own, because etcd scans deleted keys until it compacts them.
+//! - Concurrent claims share requests. Each `…_in_batch_or` joins such a batch, or else calls its closure. `in_order`
+//!   waits for a batch that still contains an earlier request of the claim.
 
 use std::ops::ControlFlow;
 
@@ -42,6 +46,7 @@ impl Requests {
     pub(crate) async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
         self.batches().in_order(claim).await;
         let keys = &self.keys(claim);
+        // A claim at the back of a long queue only renews its lease. Any other claim continues below.
         let mut watch = match self.resume_waiting(claim, keys).await? {
             ControlFlow::Break(still_busy) => return Ok(still_busy),
             ControlFlow::Continue(watch) => watch,
@@ -58,13 +63,13 @@ impl Requests {
                 QueuePosition::NotQueued(holders_lease) => {
                     return Ok(Attempt::Busy(Busy::new(None, holders_lease.unwrap_or(claim.lease))));
                 }
-                QueuePosition::Behind(lease, _) if !claim.queue => {
+                QueuePosition::Behind(own_lease, _) if !claim.queue => {
                     self.delete_key(claim, keys).await?;
-                    return Ok(Attempt::Busy(Busy::new(None, lease.length())));
+                    return Ok(Attempt::Busy(Busy::new(None, own_lease.length())));
                 }
                 QueuePosition::Behind(lease, created) => {
                     if let Some(queue) = watch.subscription {
-                        return Ok(lease.busy(self.watch_older_keys(claim, keys, created, queue).await?));
+                        return Ok(lease.busy(self.watch_queue(claim, keys, created, queue).await?));
                     }
                     // Start the watch and check the position again. If the user may not watch, the engine polls.
                     let Some(queue) = self.subscriptions.subscribe(&keys.queue).await? else {
@@ -99,7 +104,8 @@ impl Requests {
         lease: Lease,
         watch: &QueueWatch,
     ) -> Result<Enqueued, Failure> {
-        // A watched lock is probably busy, and testing that would make etcd scan the keys of all earlier waiters.
+        // Try the uncontended key first. A new claim skips this if the queue is watched, because the lock is then
+        // probably busy, and the test would make etcd scan the keys of all earlier waiters.
         if !(claim.fresh && watch.is_running()) {
             let take_if_free = || {
                 let txn = Txn::new()
@@ -110,6 +116,7 @@ impl Requests {
             };
             match self.acquire_in_batch_or(claim, keys, lease, take_if_free).await? {
                 Enqueued::Created(created) => return Ok(Enqueued::Uncontended(created)),
+                // The lock is taken, so join the queue below.
                 Enqueued::Taken(_) if claim.queue => {}
                 answer => return Ok(answer),
             }
@@ -155,8 +162,8 @@ impl Requests {
         self.read_position(claim, keys, created, state.lease).await
     }
 
-    /// Step 3: returns a notification that fires when the older keys are gone.
-    async fn watch_older_keys(
+    /// Step 3: returns a notification that fires when the claim should check its position again.
+    async fn watch_queue(
         &self,
         claim: &Claim,
         keys: &Keys,
@@ -215,7 +222,7 @@ impl Requests {
             }
             OwnKey::Uncontended(_) => {
                 self.release_in_batch_or(claim, keys, delete_either_key).await?
-                    || self.delete_overwritten(keys).await?
+                    || self.delete_if_value_overwritten(keys).await?
             }
             OwnKey::Requested => delete_either_key().await?,
         };

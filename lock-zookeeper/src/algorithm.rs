@@ -11,8 +11,11 @@
 //! ```
 //!
 //! `acquire` does not block. It returns `Busy` with a notification, and the engine calls it again for the same claim
-//! when the notification fires, or in time to renew the lease. The node's name contains the owner, so a repeated request
-//! can find the node after a lost answer.
+//! when the notification fires, or in time to renew the lease. If the waiter's watches show that it is now first, the
+//! notification itself carries the grant.
+//!
+//! The node's name contains the owner, so a repeated request can find the node after a lost answer. A renewal writes,
+//! because only a write proves that the leader still knows the session.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -62,7 +65,7 @@ impl Session {
             };
 
             // Step 2: check the node's position among its siblings.
-            let (predecessor, second) = match self.position(entry, &node, &children).await? {
+            let (predecessor, before_predecessor) = match self.position(entry, &node, &children).await? {
                 Some(Position::Holds) => return Ok(Attempt::Held(self.grant(entry, &node)?)),
                 Some(Position::Behind { predecessor, second }) if claim.queue => (predecessor, second),
                 Some(Position::Behind { .. }) => {
@@ -80,14 +83,14 @@ impl Session {
             // Step 3: watch the predecessor. A watch on the node before it shows in advance when the predecessor is
             // first, so that its deletion grants the lock without another request.
             let notification = if claim.shares == Shares::ALL {
-                self.watch_predecessor(entry, &node, predecessor, second).await?
+                self.watch_predecessor(entry, &node, predecessor, before_predecessor).await?
             } else {
                 self.watch_for_shares(entry, &node, &children).await?
             };
             if notification.is_some() {
                 return Ok(self.busy(notification, claim));
             }
-            // The predecessor was deleted before the watch was set, so list the queue again.
+            // A node was deleted before its watch was set, so list the queue again.
             found = self.check_node(entry, node).await?;
         }
     }
@@ -95,6 +98,7 @@ impl Session {
     /// Creates the ephemeral sequential node and lists the queue, in one round trip.
     async fn create_node(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Found, Error> {
         let data = StoredClaim::new(&claim.label).to_string();
+        // While `_turn` lives, concurrent claims form a batch.
         let (mut directory, _turn) = match self.create_in_batch(entry, claim, &data).await? {
             ControlFlow::Break(found) => return Ok(found),
             ControlFlow::Continue(alone) => alone,
@@ -116,6 +120,7 @@ impl Session {
                 None => None,
             };
             let created = created.await;
+            // Restart the engine's timeout, because more requests may follow.
             round_trip_done();
             match created {
                 Ok((stat, number)) => {
@@ -191,7 +196,7 @@ impl Session {
     pub(crate) async fn release(&self, entry: &Arc<QueueEntry>, claim: &Claim) -> Result<Release, Error> {
         self.batches.in_order(claim).await;
         self.connected().await?;
-        self.claims.end(entry);
+        self.claims.mark_expired(entry);
         let existed = match self.claims.state(entry) {
             ClaimState::Created(node) | ClaimState::Expired(Some(node)) => {
                 self.delete_own(entry, claim, &node).await?

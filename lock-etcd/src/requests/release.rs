@@ -23,7 +23,7 @@ impl Requests {
     }
 
     /// Deletes the uncontended key if it belongs to the claim but somebody has overwritten the owner in its value.
-    pub(crate) async fn delete_overwritten(&self, keys: &Keys) -> Result<bool, Failure> {
+    pub(crate) async fn delete_if_value_overwritten(&self, keys: &Keys) -> Result<bool, Failure> {
         let answer = self.rpc().get(&keys.uncontended, GetOptions::new()).await?;
         let Some(own) = queue::own(keys, &answer) else { return Ok(false) };
         let request = Txn::new()

@@ -172,7 +172,7 @@ impl Claims {
     }
 
     /// Ends the lease of a claim that is being released.
-    pub(crate) fn end(&self, entry: &QueueEntry) {
+    pub(crate) fn mark_expired(&self, entry: &QueueEntry) {
         if let Some(claim) = self.tracked.lock().by_path.get_mut(&entry.path) {
             claim.expired = true;
         }
