@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from support import TIMEOUT, PROGRAMS, free_port, lines, running, until
+from support import PROGRAMS, TIMEOUT, free_port, lines, running, until
 
 PAGE = Path(__file__).parents[2] / "docs/tutorial.md"
 PROMPT = "<prompt>"
