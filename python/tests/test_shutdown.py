@@ -102,9 +102,7 @@ def test_repeat_logs_a_refused_login_and_runs_when_it_is_accepted(
 def test_the_first_use_waits_for_a_server_that_is_down(
     tmp_path: Path, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    locks = polylock.connect(
-        f"unix://{tmp_path}/socket?password={PASSWORD}&request_timeout=60s", ttl=TIMEOUT
-    )
+    locks = polylock.connect(f"unix://{tmp_path}/socket?password={PASSWORD}&request_timeout=60s", ttl=TIMEOUT)
     blocks = [
         locks.lock(f"{name}/lock", wait=TIMEOUT),
         locks.once(f"{name}/job", key="k", wait=TIMEOUT),

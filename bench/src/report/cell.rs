@@ -1,6 +1,6 @@
 use super::{
     number::{count, number},
-    ratio::Spread,
+    spread::Spread,
 };
 
 /// A figure, or one part of it, such as `p50 µs` or `p99 µs`.

@@ -47,3 +47,9 @@ impl Chart {
         !self.bars.iter().any(|bar| matches!(bar.value, Ok(_) | Err(FAILED)))
     }
 }
+
+/// The charts that compare the contenders on one server.
+pub(crate) struct Contest {
+    pub(super) server: String,
+    pub(super) charts: Vec<Chart>,
+}

@@ -3,10 +3,12 @@
 use std::fmt::Write as _;
 
 use super::{
+    chart::Contest,
     escape::xml,
-    page::{Column, Contest, Section, Table},
+    page::Section,
     plot::plots,
     summary::WARNINGS,
+    table::{Column, Table},
 };
 
 const LEGEND: &str =

@@ -4,7 +4,8 @@ use std::fmt::Write as _;
 
 use super::{
     escape,
-    page::{Column, Section, Table},
+    page::Section,
+    table::{Column, Table},
 };
 
 const INTRODUCTION: &str = "\

@@ -16,7 +16,9 @@ mod ranking;
 pub(crate) mod ratio;
 pub(crate) mod row;
 mod skipped;
+pub(crate) mod spread;
 mod summary;
+pub(crate) mod table;
 pub(crate) mod terminal;
 mod workload_charts;
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{
-    chart::Chart,
+    chart::{Chart, Contest},
     row::{Row, figures, server},
-    skipped, workload_charts,
+    skipped,
+    table::{Table, numbers, words},
+    workload_charts,
 };
 use crate::results::{Results, Workload};
 
@@ -19,12 +21,6 @@ pub(crate) struct Section {
     /// The charts that compare the servers. Only the HTML report shows charts.
     pub(crate) charts: Vec<Chart>,
     pub(crate) contests: Vec<Contest>,
-}
-
-/// The charts that compare the contenders on one server.
-pub(crate) struct Contest {
-    pub(super) server: String,
-    pub(super) charts: Vec<Chart>,
 }
 
 impl Section {
@@ -51,26 +47,6 @@ impl Section {
         }
         lines.into_iter().map(|line| line + "\n").collect()
     }
-}
-
-pub(crate) struct Table {
-    pub(crate) columns: Vec<Column>,
-    /// The rows of the table, each with one cell per column.
-    pub(crate) lines: Vec<Vec<String>>,
-}
-
-pub(crate) struct Column {
-    /// The heading, in one or two lines.
-    pub(crate) head: String,
-    pub(crate) is_number: bool,
-}
-
-pub(crate) fn words(head: &str) -> Column {
-    Column { head: head.to_owned(), is_number: false }
-}
-
-pub(crate) fn numbers(head: &str) -> Column {
-    Column { head: head.to_owned(), is_number: true }
 }
 
 /// Returns the glossary, a section for each measured workload, and the descriptions of the machine and the servers.

@@ -1,6 +1,6 @@
 //! Computes the ratio between the figures of two contenders on the same server.
 
-use super::cell::Cell;
+use super::{cell::Cell, spread::Spread};
 use crate::results::{Figures, Kind, Measurement, Outcome, Results, Workload};
 
 /// Compares a measurement with the minimal lock called *cheapest*. That lock cannot always wait, so hand-overs are
@@ -22,22 +22,7 @@ pub(crate) fn ratio(results: &Results, measurement: &Measurement) -> Option<Cell
     Some(Cell { figure, unit, text, value: Some(overall), range: Some([least, most]) })
 }
 
-/// A figure over all rounds, and a range that contains it and the value of every round.
-pub(crate) struct Spread {
-    pub(crate) overall: f64,
-    pub(crate) least: f64,
-    pub(crate) most: f64,
-}
-
 impl Spread {
-    /// Computes the spread. Returns `None` unless `overall` and at least one of the rounds are finite.
-    pub(crate) fn new(overall: f64, rounds: &[f64]) -> Option<Self> {
-        let finite = || rounds.iter().copied().filter(|round| round.is_finite());
-        let (least, most) = (finite().reduce(f64::min)?, finite().reduce(f64::max)?);
-        // A ratio of two overall medians can lie just outside the ratios of the rounds.
-        overall.is_finite().then_some(Self { overall, least: least.min(overall), most: most.max(overall) })
-    }
-
     /// Returns the ratio of two measurements. The overall ratio divides the figures that the tables print, so that a
     /// reader can check it. The range compares figures from the same round, because they had a similar background load.
     pub(crate) fn of_ratio(one: &Measurement, other: &Measurement) -> Option<Self> {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     conclusion::list,
-    page::{Table, words},
     row::server,
+    table::{Table, words},
 };
 use crate::results::{Kind, Measurement, Outcome, Results, Workload};
 

@@ -6,9 +6,10 @@ use super::{
     chart::{Bar, Colour, FAILED},
     conclusion::{Candidate, Cost, conclusion, list},
     number::{UNKNOWN, number},
-    page::{Section, Table, numbers, words},
+    page::Section,
     ranking,
     row::server,
+    table::{Table, numbers, words},
 };
 use crate::{
     broken::{broken, unkept},

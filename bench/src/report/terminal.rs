@@ -4,10 +4,7 @@ use std::fmt::Write as _;
 
 use comfy_table::{CellAlignment, ContentArrangement, LineStyle, TableStyle};
 
-use super::{
-    escape::printable,
-    page::{Section, Table},
-};
+use super::{escape::printable, page::Section, table::Table};
 
 const STYLE: TableStyle = TableStyle::new().header_separator(LineStyle::none().fill('─').junction('─'));
 

@@ -4,9 +4,8 @@ use super::{
     chart::{
         Bar,
         Better::{self, Higher, Lower},
-        Chart, Colour, FAILED,
+        Chart, Colour, Contest, FAILED,
     },
-    page::Contest,
     row::Row,
 };
 use crate::results::{Kind, Workload};

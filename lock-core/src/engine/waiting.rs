@@ -287,7 +287,7 @@ impl Waiter {
             if self.warn_at.take_if(|at| now >= *at).is_some() {
                 warn!(target: "polylock::url", name = %self.name(), %error, "the server keeps throttling; still waiting");
             }
-            self.warn_at.get_or_insert(now + self.settings.lease());
+            self.warn_at.get_or_insert_with(|| now + self.settings.lease());
             self.deadline
         } else {
             let (first_failure, began) =

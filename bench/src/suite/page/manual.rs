@@ -5,9 +5,11 @@ use super::{
     chart::{Group, chart},
     escape, markdown,
     number::{count, median, number},
-    page::{Section, Table, numbers, words},
-    ratio::{Spread, main_figure},
+    page::Section,
+    ratio::main_figure,
     row::{Row, server},
+    spread::Spread,
+    table::{Table, numbers, words},
 };
 use crate::{
     results::{Figures, Kind, Measurement, Outcome, Results, Server, Settings, Since, Workload},
