@@ -50,7 +50,8 @@ fn row(out: &mut String, Bar { name, colour, value, range, remark }: &Bar, axis:
 
 fn bar(out: &mut String, value: f64, range: Option<[f64; 2]>, axis: &Axis) {
     let figure = number(value);
-    let rounds = range.map(|[least, most]| format!(", in rounds from {} to {}", number(least), number(most)));
+    let rounds =
+        range.map(|[least, most]| format!(", varying from about {} to {}", number(least), number(most)));
     let _ = write!(out, "<svg role=\"img\" aria-label=\"{figure}{}\">", rounds.unwrap_or_default());
 
     let [zero, left, right] = [0.0, value.min(0.0), value.max(0.0)].map(|value| axis.position(value));

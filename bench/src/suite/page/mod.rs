@@ -6,7 +6,7 @@ mod manual;
 use std::{fs, io, ops::Range, path::Path};
 
 use super::SuiteResults;
-use crate::report::{cell, escape, markdown, number, page, ratio, row, table, terminal};
+use crate::report::{cell, escape, markdown, number, page, ratio, row, spread, table, terminal};
 
 /// Writes the files of [`manual()`] to `folder`.
 ///
