@@ -157,23 +157,24 @@ fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url
 
 /// Validates a URL without connecting, so that the caller can still say where an invalid URL came from.
 fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
-    let driver = driver_for(text).map_err(|error| with_install_line(error, text))?;
+    require_feature(text)?;
+    let driver = driver_for(text)?;
     let mut url = Url::parse(text)?;
     let options = url.take_core_options(Options::default())?;
     (driver.key)(&url, &Name::new("any")?)?;
     Ok((driver, url, options))
 }
 
-/// Adds the command that installs a missing backend to the library's error for this URL.
-fn with_install_line(error: Error, url: &str) -> Error {
-    match Url::parse(url).ok().and_then(|url| feature_of(url.scheme())) {
-        Some(feature) if error.kind() == ErrorKind::Unsupported => {
+/// Fails if the URL needs a backend that this build lacks, and says how to install it.
+pub(crate) fn require_feature(url: &str) -> polylock::Result<()> {
+    match (driver_for(url), Url::parse(url).ok().and_then(|url| feature_of(url.scheme()))) {
+        (Err(error), Some(feature)) if error.kind() == ErrorKind::Unsupported => {
             let line = features::install_with(feature);
             let text =
                 format!("{error}. To add it to the command, run this in a clone of the repository: {line}");
-            Error::new(ErrorKind::Unsupported, text)
+            Err(Error::new(ErrorKind::Unsupported, text))
         }
-        _ => error,
+        _ => Ok(()),
     }
 }
 

@@ -43,6 +43,9 @@ fn plan(args: &Bench) -> Result<Plan, Failure> {
     for path in &args.url_file {
         urls.push(location::read(path).map_err(|failure| failure.with_code(exit::BENCH_USAGE))?);
     }
+    for url in &urls {
+        location::require_feature(url).map_err(|error| Failure::from(error).with_code(exit::BENCH_USAGE))?;
+    }
     let plan = args.plan.apply(Plan::new(urls));
     let mut plan = plan.map_err(|failure| Failure::new(exit::BENCH_USAGE, failure.to_string()))?;
     plan.peers = args.peers;

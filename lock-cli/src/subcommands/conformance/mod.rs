@@ -34,6 +34,7 @@ fn configure(args: &Conformance) -> Result<RunningServer, Failure> {
         Some(path) => location::read(path)?,
         None => args.url.clone().unwrap_or_default(),
     };
+    location::require_feature(&url)?;
     let mut suite = RunningServer::new(url, polylock::backend::scratch);
     if let Some(connections) = args.connections {
         suite = suite.with_connections(connections);
