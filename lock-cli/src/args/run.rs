@@ -15,7 +15,7 @@ Run a command while holding a lock
 Run one import at a time, on any number of machines:
   polylock run import -- ./import.sh
 Send one report an hour, even though cron starts this line on every machine:
-  polylock run hourly-report --once-per 1h -- send-report
+  polylock run hourly-report --schedule '0 * * * *' -- send-report
 Send a report at 9:00 and 17:00 on weekdays, without cron:
   polylock run report --schedule '0 9,17 * * 1-5' --repeat -- send-report
 Put >, | and && inside COMMAND, or they also apply when the job is skipped:

@@ -62,8 +62,7 @@ pub(crate) fn crontabs() -> Vec<String> {
 fn every_crontab_starts_its_jobs_when_they_are_due() {
     for line in crontabs().concat().lines().filter(|line| line.contains(" polylock run ")) {
         let times = line.split(" polylock run ").next().unwrap().trim();
-        let is_hourly = times == "0 * * * *" && line.contains("--once-per 1h");
-        assert!(is_hourly || line.contains(&format!("--schedule '{times}'")), "{line}");
+        assert!(line.contains(&format!("--schedule '{times}'")), "{line}");
     }
 }
 
