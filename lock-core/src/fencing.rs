@@ -4,7 +4,8 @@ use std::{fmt, num::ParseIntError, str::FromStr};
 ///
 /// Send the token with every write that the lock protects, and make your database reject a token that is smaller than
 /// the largest it has seen. This is the only way to stop a paused process that resumes after losing its lock
-/// (Kleppmann, "How to do distributed locking", 2016).
+/// (Kleppmann, "How to do distributed locking", 2016). If you compute a write from a read, also store the token before
+/// that read, or a late write can arrive between the two.
 ///
 /// Compare only tokens of the same lock on the same server.
 /// [`Guarantees::fencing`](crate::guarantees::Guarantees::fencing) lists the faults through which they keep

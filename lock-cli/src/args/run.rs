@@ -34,8 +34,8 @@ or killed.
 
 COMMAND can still run at the same time as the next holder if it runs as another user (sudo), if its work happens \
 elsewhere (ssh, docker), or if the whole machine was paused. The manual lists all cases in \
-docs/reference/command.md. To be safe, send POLYLOCK_FENCING_TOKEN with every write, and let your database reject \
-a token that is smaller than one it has already seen.
+docs/reference/command.md. To be safe, send POLYLOCK_FENCING_TOKEN to your database before you read and with every \
+write, and let it reject a token that is smaller than one it has already seen.
 
 Processes that COMMAND leaves in the background continue without the lock.";
 
