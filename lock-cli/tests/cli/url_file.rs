@@ -79,7 +79,7 @@ fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
     // Earlier releases take the line end for a part of the directory's name.
     let output = key("file:///a\r\n");
     assert_eq!(text(&output.stdout), "/a/n.lock\n");
-    assert!(text(&output.stderr).contains("write %0D%0A in its dir"), "{output:?}");
+    assert!(text(&output.stderr).contains("write %0D%0A in its place"), "{output:?}");
     assert_eq!(text(&key("file:///a%0D%0A").stdout), "/a\r\n/n.lock\n");
     assert!(text(&key("file:///a\rb").stderr).contains("control character"));
 }
