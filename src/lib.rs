@@ -193,7 +193,6 @@ pub use lock_macros::locked;
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/library.md")]
 #[cfg_attr(feature = "schedule", doc = include_str!("../docs/jobs.md"))]
-#[doc = include_str!("../docs/fencing.md")]
 #[doc = include_str!("../docs/testing.md")]
 #[doc = include_str!("../docs/conformance.md")]
 #[doc = include_str!("../docs/choosing.md")]
