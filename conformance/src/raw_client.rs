@@ -38,8 +38,7 @@ impl RawClient {
 
     /// Sends one acquire. As in the engine, only the first request of a claim is [fresh](Claim::fresh).
     pub(crate) async fn acquire(&self, claim: &Claim) -> lock_core::Result<Attempt> {
-        let attempt = self.backend.acquire(&claim.clone().fresh(self.sent.note_request(claim))).await?;
-        Ok(attempt)
+        self.backend.acquire(&claim.clone().fresh(self.sent.note_request(claim))).await
     }
 
     /// Returns the notification for a claim that must wait. A backend may subscribe only on the second request.
