@@ -157,8 +157,7 @@ fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url
 
 /// Validates a URL without connecting, so that the caller can still say where an invalid URL came from.
 fn validate(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
-    require_feature(text)?;
-    let driver = driver_for(text)?;
+    let driver = driver_for(text).or_else(|error| require_feature(text).and(Err(error)))?;
     let mut url = Url::parse(text)?;
     let options = url.take_core_options(Options::default())?;
     (driver.key)(&url, &Name::new("any")?)?;
