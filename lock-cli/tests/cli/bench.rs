@@ -14,7 +14,8 @@ fn a_build_without_the_benchmark_says_how_to_get_it() {
         assert_eq!(said.contains("conformance"), cfg!(feature = "conformance"), "{said}");
     }
     let help = polylock().args(["bench", "--help"]).output().unwrap();
-    assert!(help.status.success() && text(&help.stdout).contains("--features"), "{help:?}");
+    let features = text(&help.stdout).split_whitespace().skip_while(|word| *word != "--features").nth(1);
+    assert!(help.status.success() && features.is_some_and(|list| list.ends_with("bench")), "{help:?}");
 }
 
 #[cfg(feature = "bench")]
