@@ -47,6 +47,8 @@ async fn cancelling<T>(primary: &Postgres, standby: &Postgres, requests: impl Fu
         answer = timeout(TIMEOUT, Box::pin(requests)) => answer.unwrap(),
         never = cancel => never,
     };
+    // The server may still be running the last query, which would cancel the caller's next commit. Wait for its end.
+    killer.ping().await.unwrap();
     standby.act(ServerAction::Continue).unwrap();
     answer
 }
