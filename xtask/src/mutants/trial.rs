@@ -26,6 +26,8 @@ static SIMULATION_HAS_PASSED: AtomicBool = AtomicBool::new(false);
 /// The exit code of `timeout` when the command times out.
 const OUT_OF_TIME: i32 = 124;
 
+const UNTESTED: &str = "a stall or a setting of the server has left the case untested";
+
 pub(crate) struct Mutant {
     pub(crate) kind: &'static str,
     pub(crate) package: String,
@@ -85,6 +87,7 @@ impl Mutant {
         }
         Ok(match self.case_with(true, places)? {
             None => Verdict::Void("the fault does not build".into()),
+            Some(output) if is_untested(&output) => Verdict::Void(UNTESTED.into()),
             Some(output) if output.status.success() => Verdict::Missed,
             Some(output) if !self.has_a_case() && output.status.code() == Some(OUT_OF_TIME) => {
                 Verdict::Void(format!("the {} did not end in time", self.kind))
@@ -107,6 +110,9 @@ impl Mutant {
         if !sound.status.success() {
             eprintln!("\n{}", String::from_utf8_lossy(&sound.stderr));
             return Ok(Some("the case fails without the fault too"));
+        }
+        if is_untested(&sound) {
+            return Ok(Some(UNTESTED));
         }
         SIMULATION_HAS_PASSED.fetch_or(self.kind == SIMULATION, Relaxed);
         let is_missing =
@@ -174,6 +180,11 @@ impl Mutant {
             }
         }
     }
+}
+
+/// Returns `true` if the case has neither passed nor failed. Its program then still exits with 0.
+fn is_untested(output: &Output) -> bool {
+    String::from_utf8_lossy(&output.stdout).contains(" 0 passed; 0 failed; 1 ignored;")
 }
 
 /// Wraps a command so that it is ended, with its children, after `seconds` seconds.
