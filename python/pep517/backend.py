@@ -20,25 +20,26 @@ Settings = Mapping[str, Any] | None
 
 SCRIPTS = Path("polylock._native.data/scripts")
 
-PROTOC = "on Debian: apt-get install protobuf-compiler; on macOS: brew install protobuf"
+# etcd's client needs protoc to build. gRPC publishes one on PyPI, as a program since this version.
+PROTOC_PACKAGE = "grpcio-tools>=1.73"
+PROTOC_PROGRAM = "python-grpc-tools-protoc"
 
 build_sdist = maturin.build_sdist
 
 
 def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
-    """Reports missing build tools. pip calls this hook before anything is compiled."""
+    """Reports missing build tools, and asks pip for protoc if necessary, before anything is compiled."""
     if os.name == "nt":
         sys.exit("polylock's Python package needs Linux or macOS. On Windows, install it in WSL.")
     compiler, *_ = os.environ.get("CC", "").split() or ["cc"]
     tools = [
         ("cargo", "Rust (https://rustup.rs)"),
         (compiler, "a C compiler (on Debian: apt-get install build-essential)"),
-        (os.environ.get("PROTOC", "protoc"), f"protoc ({PROTOC})"),
     ]
     missing = [what for program, what in tools if shutil.which(program) is None]
     if missing:
         sys.exit(f"To build polylock from its source, install {' and '.join(missing)}.")
-    return []
+    return [] if has_protoc() else [PROTOC_PACKAGE]
 
 
 def build_wheel(
@@ -61,6 +62,7 @@ get_requires_for_build_editable = get_requires_for_build_wheel
 def build_program(settings: Settings) -> None:
     """Builds the command with the module's package and profile, so that dependencies compile only once."""
     get_requires_for_build_wheel()
+    provide_protoc()
     config = maturin.get_config()
     options = argparse.ArgumentParser()
     options.add_argument("--profile", default=config["profile"])
@@ -75,3 +77,20 @@ def build_program(settings: Settings) -> None:
     [program] = [message["executable"] for message in messages if message.get("executable")]
     SCRIPTS.mkdir(parents=True, exist_ok=True)
     shutil.copy(program, SCRIPTS / "polylock")
+
+
+def has_protoc() -> bool:
+    """Returns whether the machine has its own protoc. Exits if the user has chosen one that is missing."""
+    chosen = os.environ.get("PROTOC")
+    if chosen is not None and shutil.which(chosen) is None:
+        sys.exit(f"The variable PROTOC names {chosen!r}, which is not a program. Correct it or unset it.")
+    return shutil.which(chosen or "protoc") is not None
+
+
+def provide_protoc() -> None:
+    """Makes Cargo use the protoc of `PROTOC_PACKAGE`, unless the machine has its own."""
+    if has_protoc():
+        return
+    if shutil.which(PROTOC_PROGRAM) is None:
+        sys.exit(f"protoc is not on PATH. Run `pip install '{PROTOC_PACKAGE}'` in an activated environment.")
+    os.environ["PROTOC"] = PROTOC_PROGRAM

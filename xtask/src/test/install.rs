@@ -1,7 +1,10 @@
 //! Installs polylock outside the checkout in each way that the README describes, and runs a job with it.
 
 use std::{
-    env, fs,
+    env,
+    ffi::OsString,
+    fs,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{self, Command},
 };
@@ -75,20 +78,45 @@ impl Install {
         self.run_job(&root)
     }
 
-    /// Installs the Python package from git and from a source distribution, each in a new environment.
+    /// Installs the Python package from git, as on a machine without protoc, and then from a source distribution.
     fn with_pip(&self) -> Result {
         let mut sdist = Environment::tools(&["maturin"])?.command("maturin")?;
         run("the source distribution", sdist.args(["sdist", "--out"]).arg(&self.outside))?;
         let sdist = self.outside.join(format!("polylock-{}.tar.gz", env!("CARGO_PKG_VERSION")));
         let git = format!("git+{}#subdirectory=python", self.url);
-        for (name, source) in [("pip-git", git), ("pip-sdist", sdist.display().to_string())] {
+        let ways = [
+            ("pip-git", git, Some(("PATH", self.path_without_protoc()?))),
+            ("pip-sdist", sdist.display().to_string(), None),
+        ];
+        for (name, source, path) in ways {
+            // Cargo would otherwise reuse the code that an earlier build has generated with another protoc.
+            let mut clean = cargo("clean --profile pip --package etcd-client --target-dir");
+            run("removing etcd's generated code", clean.arg(&self.target))?;
             let environment = Environment::at(self.outside.join(name))?;
             let mut pip = environment.command("pip")?;
             pip.args(["install", "--no-cache-dir", &source]).current_dir(&self.outside);
+            pip.envs(path).env_remove("PROTOC");
             run(&format!("the Python package from {source}"), pip.env("CARGO_TARGET_DIR", &self.target))?;
             wheel::try_installed(&environment)?;
         }
         Ok(())
+    }
+
+    /// Returns `PATH` with a substitute for each folder that contains protoc. The substitute links to all other files.
+    fn path_without_protoc(&self) -> Result<OsString> {
+        let mut folders: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
+        for (index, folder) in folders.iter_mut().filter(|folder| folder.join("protoc").exists()).enumerate()
+        {
+            let substitute = self.outside.join(format!("path-{index}"));
+            fs::create_dir(&substitute)?;
+            for entry in fs::read_dir(&folder)? {
+                let entry = entry?;
+                symlink(entry.path(), substitute.join(entry.file_name()))?;
+            }
+            fs::remove_file(substitute.join("protoc"))?;
+            *folder = substitute;
+        }
+        Ok(env::join_paths(folders)?)
     }
 
     fn with_deb(&self, program: &Path) -> Result {
