@@ -11,7 +11,7 @@
 //! ```
 //!
 //! `acquire` does not block. It returns `Busy` with a notification, and the engine calls it again for the same claim
-//! when the notification fires, or in time to renew the lease. If the waiter's watches show that it is now first, the
+//! when the notification fires, or in time to renew the lease. If the waiter already knows that it is now first, the
 //! notification itself carries the grant.
 //!
 //! The node's name contains the owner, so a repeated request can find the node after a lost answer. A renewal writes,

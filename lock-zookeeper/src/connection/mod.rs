@@ -90,6 +90,18 @@ impl Connection {
     pub(crate) async fn replaced(&self) {
         self.replaced.cancelled().await;
     }
+
+    /// Waits for requests on this connection. Fails if the connection is replaced first, because it then never answers.
+    pub(crate) async fn unless_replaced<T>(
+        &self,
+        requests: impl Future<Output = Result<T, Error>> + Send,
+    ) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            answer = requests => answer,
+            () = self.replaced() => Err(Error::ConnectionLoss),
+        }
+    }
 }
 
 /// Limits the time of one step of connecting.

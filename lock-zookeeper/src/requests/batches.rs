@@ -83,11 +83,7 @@ impl Batch for Multis {
         let mut answers: Vec<Answer> = writes.iter().map(|_| None).collect();
         let mut left: Vec<_> = writes.iter().zip(&mut answers).collect();
         for _ in 0..ATTEMPTS {
-            let sent = tokio::select! {
-                biased;
-                sent = self.attempt(&connection, &mut left) => sent,
-                () = connection.replaced() => Err(Error::ConnectionLoss),
-            };
+            let sent = connection.unless_replaced(self.attempt(&connection, &mut left)).await;
             if let Err(failure) = sent {
                 if !error::is_refusal(&failure) {
                     left.into_iter().for_each(|(_, answer)| *answer = Some(Err(failure.clone())));

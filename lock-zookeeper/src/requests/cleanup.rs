@@ -123,10 +123,7 @@ impl Session {
                 claims.remove_expired(&entry);
                 Ok(existed)
             };
-            tokio::select! {
-                existed = deleting => existed,
-                () = client.replaced() => Err(Error::ConnectionLoss),
-            }
+            client.unless_replaced(deleting).await
         });
         task.await.unwrap_or(Err(Error::ConnectionLoss))
     }

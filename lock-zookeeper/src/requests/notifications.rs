@@ -35,8 +35,8 @@ impl Session {
         Attempt::Busy(Busy::new(notification, claim.lease.min(self.lease) / 3))
     }
 
-    /// Returns a notification that resolves when the claim should ask again. If the watches prove that the claim is now
-    /// first, the notification carries a grant with the lease that the claim had while waiting.
+    /// Returns a notification that resolves when the claim should ask again. If the watches or a new listing prove that
+    /// the claim is now first, the notification carries a grant with the lease that the claim had while waiting.
     pub(crate) fn notification(
         self: Arc<Self>,
         predecessor: SharedPredecessor,
@@ -50,12 +50,8 @@ impl Session {
                     Change::ClaimIsFirst => true,
                     Change::Unknown => false,
                     Change::SecondDeleted => {
-                        // A connection that is replaced never answers, so let the engine ask again on the new one.
-                        let connection = self.connection();
-                        let listed = tokio::select! {
-                            listed = self.watch_second(&entry, &node, &mut predecessor) => listed.ok()?,
-                            () = connection.replaced() => return None,
-                        };
+                        let listing = self.watch_second(&entry, &node, &mut predecessor);
+                        let listed = self.connection().unless_replaced(listing).await.ok()?;
                         if listed == Listed::SamePredecessor {
                             continue;
                         }
@@ -108,7 +104,8 @@ impl Session {
         Ok(Some(self.clone().notification(predecessor, entry.clone(), node.clone())))
     }
 
-    /// Lists the queue again, and watches the node that is now ahead of the predecessor.
+    /// Lists the queue again, and returns the claim's place. If its predecessor is the same, this also watches the node
+    /// that is now ahead of the predecessor.
     async fn watch_second(
         &self,
         entry: &QueueEntry,

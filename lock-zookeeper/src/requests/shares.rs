@@ -57,7 +57,8 @@ impl Session {
         Ok(Some(Box::pin(async move {
             loop {
                 change.await;
-                change = session.watch_if_behind(&entry, &node).await.ok()??;
+                let listing = session.watch_if_behind(&entry, &node);
+                change = session.connection().unless_replaced(listing).await.ok()??;
             }
         })))
     }

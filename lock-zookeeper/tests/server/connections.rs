@@ -2,13 +2,17 @@
 
 use std::{net::TcpListener, time::Duration};
 
-use lock_conformance::{Distance, relay::Relay, support::abandon};
-use lock_core::backend::Backend;
+use lock_conformance::{
+    Distance,
+    relay::Relay,
+    support::{abandon, passed_alone, until},
+};
+use lock_core::backend::{Backend, Shares};
 use lock_zookeeper::ZookeeperBackend;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout};
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::support::{Ensemble, held, long_claim, options, until_children};
+use crate::support::{Ensemble, TIMEOUT, busy, held, log, long_claim, options, until_children};
 
 /// The release is given up before any answer arrives, and is not repeated.
 #[tokio::test]
@@ -26,6 +30,33 @@ async fn a_release_that_is_given_up_deletes_the_node_of_an_unanswered_acquire() 
     abandon(backend.release(&ours));
     relay.hold_answers(false);
     until_children(&admin, "/locks/a", 0).await;
+}
+
+/// A release makes the waiter list the queue, but the connection that it uses is never going to answer.
+#[tokio::test]
+async fn a_waiter_that_lists_the_queue_during_an_outage_is_woken_afterwards() {
+    if passed_alone() {
+        return;
+    }
+    let (server, (log, _guards)) = (Ensemble::start(1), log());
+    let (backend, mut notifications) = (server.backend().await, Vec::new());
+    for (name, shares) in [("mutex", Shares::ALL), ("semaphore", Shares::permit_of(2).unwrap())] {
+        let [first, second, third] = [(); 3].map(|()| long_claim(name).queued(true).sharing(shares));
+        held(&backend, &first).await;
+        backend.acquire(&second).await.unwrap();
+        notifications.push((name, busy(&backend, &third).await.notification.unwrap()));
+        backend.release(&first).await.unwrap();
+    }
+    server.kill(0);
+    until("the client gives up its connection", || log.text().contains("could not reconnect")).await;
+    for (_, notification) in &mut notifications {
+        abandon(notification);
+    }
+    server.restart(0);
+    for (name, notification) in notifications {
+        let grant = timeout(TIMEOUT, notification).await.expect(name);
+        assert!(grant.is_none(), "{name}");
+    }
 }
 
 /// Two of three servers accept connections and answer nothing. Each client begins with a random server.
