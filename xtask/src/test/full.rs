@@ -117,8 +117,9 @@ impl Part {
             }
             Self::Upgrades => {
                 let variables = [setup::unpack(backends)?, vec![releases::build_commands()?]].concat();
-                runner::run(jobs(Tests::Upgrades)?, &variables, count)?;
-                if backends.is_empty() { python::test_older_releases(count) } else { Ok(()) }
+                let commands = runner::run(jobs(Tests::Upgrades)?, &variables, count);
+                let python = if backends.is_empty() { python::test_older_releases(count) } else { Ok(()) };
+                commands.and(python)
             }
             Self::Backups => runner::run(jobs(Tests::Backups)?, &Vec::new(), count),
             Self::PowerCuts => runner::run(jobs(Tests::PowerCuts)?, &Vec::new(), count),
