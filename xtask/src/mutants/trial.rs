@@ -9,6 +9,7 @@ use std::{
 
 use crate::{
     programs::SERVER,
+    report::Count,
     servers::Places,
     simulate,
     step::{Result, cargo, shown, wrapped},
@@ -26,7 +27,7 @@ static SIMULATION_HAS_PASSED: AtomicBool = AtomicBool::new(false);
 /// The exit code of `timeout` when the command times out.
 const OUT_OF_TIME: i32 = 124;
 
-const UNTESTED: &str = "a stall or a setting of the server has left the case untested";
+const UNTESTED: &str = "the case was left untested, for example by a stall";
 
 pub(crate) struct Mutant {
     pub(crate) kind: &'static str,
@@ -184,7 +185,7 @@ impl Mutant {
 
 /// Returns `true` if the case has neither passed nor failed. Its program then still exits with 0.
 fn is_untested(output: &Output) -> bool {
-    String::from_utf8_lossy(&output.stdout).contains(" 0 passed; 0 failed; 1 ignored;")
+    Count::read(&String::from_utf8_lossy(&output.stdout)) == Count { passed: 0, failed: 0, skipped: 1 }
 }
 
 /// Wraps a command so that it is ended, with its children, after `seconds` seconds.
