@@ -180,7 +180,7 @@ async fn a_request_that_arrives_late_takes_no_lock(test: Test) -> Outcome {
     let (client, other) = (test.long_lease_client().await?, test.long_lease_client().await?);
     for round in 0..test.rounds(3, 30) {
         let name = test.name();
-        // Alternate between used and new names. For a new name, the late request may only prepare a statement.
+        // Alternate between used and new names. For a new name, the delayed request can be a harmless `PREPARE`.
         let used = if round % 2 == 0 { name.clone() } else { test.name() };
         client.acquire(&used).await?.release().await?;
         client.link.blackhole(Direction::ToServer);
