@@ -39,6 +39,8 @@ def get_requires_for_build_wheel(config_settings: Settings = None) -> list[str]:
     missing = [what for program, what in tools if shutil.which(program) is None]
     if missing:
         sys.exit(f"To build polylock from its source, install {' and '.join(missing)}.")
+    if "PROTOC" in os.environ and not has_protoc():
+        sys.exit(f"PROTOC is set to {os.environ['PROTOC']!r}, which is not a program. Correct or unset it.")
     return [] if has_protoc() else [PROTOC_PACKAGE]
 
 
@@ -80,11 +82,7 @@ def build_program(settings: Settings) -> None:
 
 
 def has_protoc() -> bool:
-    """Returns whether the machine has its own protoc. Exits if the user has chosen one that is missing."""
-    chosen = os.environ.get("PROTOC")
-    if chosen is not None and shutil.which(chosen) is None:
-        sys.exit(f"The variable PROTOC names {chosen!r}, which is not a program. Correct it or unset it.")
-    return shutil.which(chosen or "protoc") is not None
+    return shutil.which(os.environ.get("PROTOC", "protoc")) is not None
 
 
 def provide_protoc() -> None:
@@ -92,5 +90,5 @@ def provide_protoc() -> None:
     if has_protoc():
         return
     if shutil.which(PROTOC_PROGRAM) is None:
-        sys.exit(f"protoc is not on PATH. Run `pip install '{PROTOC_PACKAGE}'` in an activated environment.")
+        sys.exit(f"Without build isolation, PATH must have protoc or the program of '{PROTOC_PACKAGE}'.")
     os.environ["PROTOC"] = PROTOC_PROGRAM
