@@ -382,11 +382,12 @@ impl Locks {
 
     /// Shuts down gracefully by signalling all holders to stop, releasing their locks and closing the connections.
     ///
-    /// New and waiting acquires fail with [`ErrorKind::Closed`], and so do repeating jobs and the observers of
-    /// elections. Guards end with [`Loss::Closed`](crate::Loss::Closed), which tells their holders to stop. Each lock
-    /// is still renewed until its guard is dropped or `timeout` is over, and is released then. Until then its holder
-    /// can write records, so a [job](crate::recipes::Job::complete) that finishes is marked as done. Finally, the
-    /// connections are closed.
+    /// New and waiting acquires fail with [`ErrorKind::Closed`]. Guards end with
+    /// [`Loss::Closed`](crate::Loss::Closed), which tells their holders to stop. Each lock is still renewed until its
+    /// guard is dropped or `timeout` is over, and is released then. Until then its holder can write records, so a
+    /// [job](crate::recipes::Job::complete) that finishes is marked as done. Finally, the connections are closed, and
+    /// repeating jobs and the observers of elections fail with `Closed` too. If a task waits for one of those
+    /// while it holds a lock, let it wait inside [`Guard::run`](crate::Guard::run), or it delays this method until `timeout`.
     ///
     /// If you call this method again, as on a second Ctrl-C, the timeout that ends sooner applies.
     ///
@@ -413,6 +414,7 @@ impl Locks {
     ///
     /// If the future is dropped, the locks are closed anyway.
     pub async fn close(&self, timeout: Duration) -> Vec<Name> {
+        let _call = self.engine.close_calls.token();
         let unconfirmed = self.engine.close(timeout).await;
         if let Some(observer) = &self.settings.observer {
             observer.flush().await;

@@ -72,6 +72,8 @@ pub(crate) struct Engine {
     /// Tracks the claims, renewals and releases, so that [`close`](Self::close) can wait for them.
     tasks: TaskTracker,
     closing: Closing,
+    /// Tracks the calls to [`Locks::close`](crate::Locks::close) that are in progress.
+    pub(crate) close_calls: TaskTracker,
 }
 
 /// Broadcasts the deadline for releasing all locks, which is `None` until [`Engine::close`] is called.
@@ -102,6 +104,7 @@ impl Engine {
             background: background.clone(),
             tasks,
             closing: Closing::new(None),
+            close_calls: TaskTracker::new(),
         })
     }
 
@@ -153,6 +156,7 @@ impl Engine {
         self.closing.send_modify(|soonest| *soonest = Some(soonest.map_or(deadline, |at| at.min(deadline))));
         self.requests.flow.close();
         self.tasks.close();
+        self.close_calls.close();
         tokio::select! {
             () = self.tasks.wait() => {}
             () = async {
@@ -177,6 +181,18 @@ impl Engine {
             _ = close_called(&mut closing) => Err(closed()),
             result = future => result,
         }
+    }
+
+    /// Like [`unless_closed`](Self::unless_closed), but fails only when the call to `close` has ended.
+    ///
+    /// This suits an endless loop, which a program may poll in the same `select!` as `close`. An earlier error would
+    /// cancel `close`, and the program would exit with its locks still taken.
+    pub(crate) async fn until_closed<T>(&self, future: BoxFuture<'_, Result<T>>) -> Result<T> {
+        let result = self.unless_closed(future).await;
+        if result.is_err() && self.check_open().is_err() {
+            self.close_calls.wait().await;
+        }
+        result
     }
 }
 

@@ -137,15 +137,15 @@ impl Observer {
     ///
     /// # Errors
     ///
-    /// Returns the permanent errors of [`Lock::read_record`], and [`ErrorKind::Closed`](crate::ErrorKind::Closed) as
-    /// soon as the locks are closed. If the server does not answer, this method keeps retrying.
+    /// Returns the permanent errors of [`Lock::read_record`], and [`ErrorKind::Closed`](crate::ErrorKind::Closed) once
+    /// `close` has finished. If the server does not answer, this method keeps retrying.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, no change is lost.
     pub async fn next(&mut self) -> Result<Option<Leader>> {
         let engine = Arc::clone(&self.election.lock.engine);
-        engine.unless_closed(Box::pin(self.watch())).await
+        engine.until_closed(Box::pin(self.watch())).await
     }
 
     async fn watch(&mut self) -> Result<Option<Leader>> {

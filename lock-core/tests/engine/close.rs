@@ -139,11 +139,26 @@ async fn an_observer_of_an_election_stops_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_observer_fails_only_once_close_has_finished_or_was_dropped() {
+    for (drop_after, expected) in [(secs(9), secs(2)), (secs(1), secs(1))] {
+        let (locks, _) = World::new().client();
+        let _slow_holder = locks.lock("x").unwrap().acquire().await.unwrap();
+        let mut observer = Election::new(locks.lock("leader").unwrap()).observe();
+        observer.next().await.unwrap();
+        let began = Instant::now();
+        let observe = async { (observer.next().await.unwrap_err().kind(), began.elapsed()) };
+        let (ended, _) = tokio::join!(observe, timeout(drop_after, locks.close(secs(2))));
+        assert_eq!(ended, (ErrorKind::Closed, expected));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_stops_waiting_for_its_retry() {
     let (locks, _) = World::new().client();
     let (lock, slot) = (locks.lock("job").unwrap(), Slot::key("v1").unwrap().with_retry_after(secs(60)));
     let Once::Due(job) = lock.once(&slot).await.unwrap() else { panic!("not due") };
     job.fail(Outcome::Failed(None)).await.unwrap();
+    let _guard_of_the_same_task = locks.lock("x").unwrap().acquire().await.unwrap();
     assert_ends_with_close(&locks, lock.once(&slot)).await;
 }
 
@@ -167,6 +182,19 @@ mod repeat {
                 (locks.lock("job").unwrap(), yearly(), std::future::pending::<()>());
             assert_ends_with_close(&locks, lock.repeat(&schedule, never, async |_| Ok::<_, Error>(()))).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_lets_a_close_inside_its_stop_future_finish() {
+        let world = World::new();
+        let (locks, _) = world.client();
+        let _slow_holder = locks.lock("x").unwrap().acquire().await.unwrap();
+        let stop = async {
+            sleep(secs(1)).await;
+            locks.close(secs(2)).await
+        };
+        locks.lock("job").unwrap().repeat(&yearly(), stop, async |_| Ok::<_, Error>(())).await.unwrap();
+        assert_eq!(world.store.lock_count(), 0);
     }
 
     #[tokio::test(start_paused = true)]

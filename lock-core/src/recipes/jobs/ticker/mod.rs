@@ -117,7 +117,7 @@ impl Ticker {
     ///
     /// # Errors
     ///
-    /// Returns [`ErrorKind::Closed`] if the locks are closed. All other errors are logged.
+    /// Returns [`ErrorKind::Closed`] once `close` has finished. All other errors are logged.
     ///
     /// # Cancel safety
     ///
@@ -128,7 +128,7 @@ impl Ticker {
         let acquired = tokio::select! {
             biased;
             () = stop.cancelled() => Ok(None),
-            acquired = engine.unless_closed(Box::pin(self.acquire_unless_done(slot))) => acquired,
+            acquired = engine.until_closed(Box::pin(self.acquire_unless_done(slot))) => acquired,
         };
         let stopped = async {
             stop.cancelled().await;
@@ -171,7 +171,7 @@ impl Ticker {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Schedule::slot`], and [`ErrorKind::Closed`] as soon as the locks are closed. The
+    /// Returns the same errors as [`Schedule::slot`], and [`ErrorKind::Closed`] once `close` has finished. The
     /// first call also returns the permanent errors of [`Lock::once`], and waits for a server that does not answer.
     ///
     /// # Cancel safety
@@ -179,7 +179,7 @@ impl Ticker {
     /// No slot is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<Slot> {
         let engine = Arc::clone(&self.lock.engine);
-        engine.unless_closed(Box::pin(self.wait_for_slot())).await
+        engine.until_closed(Box::pin(self.wait_for_slot())).await
     }
 
     /// Makes [`next`](Self::next) return the latest slot after a short pause, even if it was returned before.
