@@ -133,7 +133,8 @@ impl Client {
         let is_from_variable = chosen.is_some() && options.endpoint.is_none();
         let endpoint = Endpoint { url, tls, is_from_variable, http };
         let mut temporary_keys = None;
-        if given_keys.is_none() && builder.get_config_value(&Key::AccessKeyId).is_none() {
+        let signs = !is_true(builder.get_config_value(&Key::SkipSignature).as_deref());
+        if signs && given_keys.is_none() && builder.get_config_value(&Key::AccessKeyId).is_none() {
             let service = Arc::clone(build(&builder)?.credentials());
             let keys = Arc::new(TemporaryKeys::new(service, options.login.connect_timeout)?);
             (builder, temporary_keys) = (builder.with_credentials(keys.clone()), Some(keys));
@@ -154,6 +155,11 @@ fn build(builder: &AmazonS3Builder) -> Result<AmazonS3> {
     built.map_err(|error| Error::invalid_input("the variables AWS_* are not valid").with_source(error))
 }
 
+/// Returns `true` if object_store reads this value of a variable as `true`.
+fn is_true(variable: Option<&str>) -> bool {
+    variable.is_some_and(|text| ["1", "true", "on", "yes", "y"].contains(&&*text.to_lowercase()))
+}
+
 /// Returns `true` if the bucket is left out of the path of requests.
 ///
 /// `variable` is the value of `AWS_VIRTUAL_HOSTED_STYLE_REQUEST`. With a custom endpoint, obeying it would make one
@@ -165,12 +171,9 @@ fn is_virtual_hosted(
     options: &S3Options,
     variable: Option<&str>,
 ) -> Result<bool> {
-    // object_store parses these values as `true`.
-    let is_set =
-        variable.is_some_and(|text| ["1", "true", "on", "yes", "y"].contains(&&*text.to_lowercase()));
     match (endpoint, options.bucket_in_endpoint) {
         (Some(_), Some(is_included)) => Ok(is_included),
-        (Some(_), None) if !is_set => Ok(false),
+        (Some(_), None) if !is_true(variable) => Ok(false),
         // The endpoint also comes from the environment, and its host names the URL's bucket, so the intent is clear.
         (Some(endpoint), None)
             if options.endpoint.is_none() && endpoint.contains(&format!("://{bucket}.")) =>
@@ -185,7 +188,7 @@ fn is_virtual_hosted(
         )),
         (None, Some(true)) => Err(Error::invalid_input("`bucket_in_endpoint` needs an endpoint")),
         // On AWS, obeying the variable is safe, because path-style and virtual-hosted requests reach the same objects.
-        (None, _) => Ok(is_set),
+        (None, _) => Ok(is_true(variable)),
     }
 }
 
@@ -277,6 +280,15 @@ mod tests {
                 (Err(error), None) => assert!(error.to_string().contains(style.0), "{error}"),
                 (result, _) => panic!("{query} {variables:?}: {:?}", result.map(drop)),
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_client_that_signs_no_requests_has_no_service_for_keys() {
+        for (value, has_service) in [("True", false), ("false", true)] {
+            let client =
+                client("endpoint=http://127.0.0.1:1", &[("AWS_SKIP_SIGNATURE", value)]).await.unwrap();
+            assert_eq!(client.context.temporary_keys.is_some(), has_service, "{value}");
         }
     }
 
