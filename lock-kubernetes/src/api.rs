@@ -184,7 +184,9 @@ impl Api {
             answer =
                 self.request(Method::GET, &format!("/api/v1/namespaces/{}", self.namespace), None).await?;
         }
-        if answer.lacks("namespaces") || answer.is_outage() || answer.status == StatusCode::UNAUTHORIZED {
+        // A proxy that forwards only the requests for Leases answers with a 404 of its own, which is no outage.
+        let is_outage = answer.is_outage() && answer.status != StatusCode::NOT_FOUND;
+        if answer.lacks("namespaces") || is_outage || answer.status == StatusCode::UNAUTHORIZED {
             return Err(self.refusal(&answer, "create"));
         }
         self.access.namespace_checked();

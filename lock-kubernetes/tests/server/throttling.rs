@@ -78,6 +78,19 @@ async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
 }
 
 #[tokio::test]
+async fn a_reader_gets_the_status_through_a_proxy_that_hides_namespaces() {
+    let server = namespace();
+    let rule = |path: &str| {
+        if path.ends_with("/leases") {
+            return Some(Response::builder().status(403).body(Body::empty()).unwrap());
+        }
+        path.starts_with("/api/v1").then(no_route)
+    };
+    let lock = connect(&server, rule).await.unwrap().lock("unused").unwrap();
+    assert!(lock.status().await.unwrap().holders.is_empty());
+}
+
+#[tokio::test]
 async fn a_proxys_404_ends_neither_a_wait_nor_a_job_but_is_final_when_connecting() {
     let (server, to_refuse) = (namespace(), Arc::new(AtomicUsize::new(0)));
     assert_error(&connect(&server, |_| Some(no_route())).await.unwrap_err(), Unsupported, "404");
