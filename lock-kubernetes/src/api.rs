@@ -8,7 +8,7 @@ use kube::client::Body;
 use lock_core::{
     __private::{Logins, Retries, with_retry_after},
     Error, ErrorKind, Result,
-    backend::{Moment, round_trip_done},
+    backend::{Moment, random_part, round_trip_done},
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -81,14 +81,12 @@ impl Api {
             let answer = Answer::read(self.send(method.clone(), path, body).await?).await?;
             let Some(delay) = answer.retry_after.filter(|_| retries < MAX_RETRIES) else { return Ok(answer) };
             let time_left = match Retries::current() {
-                Retries::Until(end) => end.saturating_since(Moment::now()),
-                Retries::Unspecified => self.time_limit.saturating_sub(began.elapsed()),
-                Retries::Urgent => Duration::ZERO,
+                Retries { by_engine: true, .. } => return Ok(answer),
+                Retries { until: Some(end), .. } => end.saturating_since(Moment::now()),
+                Retries { until: None, .. } => self.time_limit.saturating_sub(began.elapsed()),
             };
-            if delay + sent.elapsed() >= time_left {
-                return Ok(answer);
-            }
-            sleep(delay).await;
+            let Some(spare) = time_left.checked_sub(delay + sent.elapsed()) else { return Ok(answer) };
+            sleep(delay + jitter(delay.min(spare))).await;
             retries += 1;
         }
     }
@@ -230,7 +228,8 @@ impl Api {
             }
             _ => (ErrorKind::Unsupported, format!("Kubernetes has refused the request: {said}")),
         };
-        answer.retry_after.into_iter().fold(Error::new(kind, text), with_retry_after)
+        let delay = answer.retry_after.map(|delay| delay + jitter(delay));
+        delay.into_iter().fold(Error::new(kind, text), with_retry_after)
     }
 
     pub(crate) fn advice_to_grant(&self, verb: &str) -> String {
@@ -246,4 +245,9 @@ impl fmt::Debug for Api {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Api").field("namespace", &self.namespace).finish_non_exhaustive()
     }
+}
+
+/// Returns a random time of up to half of `delay`, so that requests which were throttled together do not return together.
+fn jitter(delay: Duration) -> Duration {
+    delay.mul_f64(random_part() / 2.0)
 }

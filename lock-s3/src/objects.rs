@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
     __private::{Retries, with_retry_after},
     Error, ErrorKind, Result,
-    backend::{BackgroundThread, Moment, Mutex, random_part, runtime_shut_down},
+    backend::{BackgroundThread, Moment, random_part, runtime_shut_down},
 };
 use object_store::{
     Error as StoreError, GetOptions, ObjectMeta, ObjectStore, PutMode, PutOptions, PutPayload, PutResult,
@@ -48,9 +48,6 @@ const AFTER_THROTTLING: u32 = 4;
 /// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
-/// For how long after that a throttled request is not retried, so that waiters do not add to the store's load.
-const WITHOUT_RETRIES: Duration = Duration::from_secs(3);
-
 /// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
 
@@ -65,8 +62,6 @@ pub(crate) struct Objects {
     thread: Arc<BackgroundThread>,
     requests: Arc<Semaphore>,
     is_failing: Arc<AtomicBool>,
-    /// When a request last failed because of throttling, unless one has succeeded since.
-    throttled_at: Arc<Mutex<Option<Moment>>>,
     is_retrying: bool,
     timeout: Option<Duration>,
 }
@@ -99,7 +94,6 @@ impl Objects {
             thread: BackgroundThread::shared()?,
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             is_failing: Arc::default(),
-            throttled_at: Arc::default(),
             is_retrying: false,
             timeout: None,
         })
@@ -215,7 +209,6 @@ impl Objects {
             let mut cause = match self.run(action, request()).await? {
                 Ok(answer) => {
                     self.is_failing.store(false, Relaxed);
-                    self.throttled_at.lock().take();
                     self.context.logins.accepted(&self.context.place);
                     return Ok(answer);
                 }
@@ -233,16 +226,20 @@ impl Objects {
                 }
             }
             let error = self.context.failed(action, &cause);
-            let is_throttled = is_throttled(&cause) || is_slow_down(&cause) && action != Action::Write;
-            self.is_failing.store(error.is_transient(), Relaxed);
+            let (is_slowed, is_throttled) = (is_slow_down(&cause), is_throttled(&cause));
+            // A store that throttles is not down, and a read that checks for its return would only add to its load.
+            self.is_failing.store(error.is_transient() && !is_slowed && !is_throttled, Relaxed);
+            let is_slowed_read = is_slowed && action != Action::Write;
+            if is_slowed_read && Retries::current().by_engine {
+                // A slowed write gets only the engine's retries, so more retries of the reads would starve the writes.
+                return Err(with_retry_after(error, Duration::ZERO));
+            }
+            let is_throttled = is_throttled || is_slowed_read;
             match self.pause(action, &cause, is_throttled, repeated).filter(|_| error.is_transient()) {
-                Some(pause) if !is_throttled || self.may_pause(pause, sent) => {
+                Some(pause) if !is_throttled || Self::may_pause(pause, sent) => {
                     tokio::time::sleep(pause).await
                 }
-                _ if is_throttled => {
-                    *self.throttled_at.lock() = Some(Moment::now());
-                    return Err(with_retry_after(error, THROTTLED_PAUSE));
-                }
+                _ if is_throttled => return Err(with_retry_after(error, THROTTLED_PAUSE)),
                 _ => return Err(error),
             }
             repeated += 1;
@@ -250,12 +247,9 @@ impl Objects {
     }
 
     /// Returns `true` if a throttled request that was sent at `sent` may be repeated after this pause.
-    fn may_pause(&self, pause: Duration, sent: Moment) -> bool {
-        // The pauses are no longer than the engine's own, so they also suit an urgent request.
-        let Retries::Until(end) = Retries::current() else { return true };
+    fn may_pause(pause: Duration, sent: Moment) -> bool {
         let now = Moment::now();
-        let is_lasting = self.throttled_at.lock().is_some_and(|at| now < at + WITHOUT_RETRIES);
-        !is_lasting && now + pause + now.saturating_since(sent) < end
+        Retries::current().until.is_none_or(|end| now + pause + now.saturating_since(sent) < end)
     }
 
     /// Returns how long to wait before retrying after a transient error, or `None` if the caller should get the error.

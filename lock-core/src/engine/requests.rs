@@ -91,8 +91,8 @@ impl Requests {
         let span = debug_span!("acquire", %name, ?owner, queue);
         let request =
             self.counters.acquire.time(&*self.clock, began, self.backend().acquire(claim)).instrument(span);
-        let answer =
-            self.within(Timeout::Request(self.timeout, doubled_until), "acquiring", name, request).await;
+        let timeout = if claim.fresh { Timeout::Request } else { Timeout::Repeated };
+        let answer = self.within(timeout(self.timeout, doubled_until), "acquiring", name, request).await;
         self.flow.acquire_ended(permit, began, answer.is_ok());
         if answer.is_ok() {
             delivery.answered();
@@ -117,7 +117,7 @@ impl Requests {
         let span = debug_span!("release", %name, ?owner);
         let request =
             self.counters.release.time(&*self.clock, began, self.backend().release(claim)).instrument(span);
-        self.within(Timeout::Urgent(timeout_at.saturating_since(began), None), "releasing", name, request)
+        self.within(Timeout::Repeated(timeout_at.saturating_since(began), None), "releasing", name, request)
             .await
     }
 
@@ -152,7 +152,7 @@ impl Requests {
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
-        self.within(Timeout::Urgent(self.timeout, doubled_until), doing, name, request)
+        self.within(Timeout::Repeated(self.timeout, doubled_until), doing, name, request)
     }
 
     /// Runs a request with a separate `timeout` for each round trip.

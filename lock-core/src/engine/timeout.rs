@@ -12,33 +12,32 @@ pub(super) enum Timeout {
     Renewal(Duration),
     /// The normal timeout, and the time until which the round trip may take twice as long.
     Request(Duration, Option<Moment>),
-    /// Like `Request`, for a release or a record of a holder.
-    Urgent(Duration, Option<Moment>),
+    /// Like `Request`, for one that the engine repeats: a release, a holder's record, or a waiter's later acquire.
+    Repeated(Duration, Option<Moment>),
 }
 
 impl Timeout {
     pub(super) fn end(self, now: Moment) -> Moment {
         match self {
-            Self::Renewal(length) | Self::Request(length, None) | Self::Urgent(length, None) => now + length,
-            Self::Request(length, Some(until)) | Self::Urgent(length, Some(until)) => {
+            Self::Renewal(length) | Self::Request(length, None) | Self::Repeated(length, None) => {
+                now + length
+            }
+            Self::Request(length, Some(until)) | Self::Repeated(length, Some(until)) => {
                 until.clamp(now + length, now + length * 2)
             }
         }
     }
 
-    /// Returns how long the backend may pause in a round trip that times out at `end`.
-    pub(super) fn retries(self, end: Option<Moment>) -> Retries {
-        match self {
-            Self::Request(..) => end.map_or(Retries::Unspecified, Retries::Until),
-            Self::Renewal(_) | Self::Urgent(..) => Retries::Urgent,
-        }
+    /// Returns the backend's rule for retries in a round trip that times out at `until`.
+    pub(super) fn retries(self, until: Option<Moment>) -> Retries {
+        Retries { until, by_engine: matches!(self, Self::Renewal(_) | Self::Repeated(..)) }
     }
 
     pub(super) fn error(self) -> Error {
         let hint = match self {
             _ if is_lookup_slow() => "this process is waiting for a slow DNS lookup",
             Self::Renewal(_) => "if it is only slow, raise `ttl`",
-            Self::Request(..) | Self::Urgent(..) => "if it is only slow, raise `request_timeout`",
+            Self::Request(..) | Self::Repeated(..) => "if it is only slow, raise `request_timeout`",
         };
         Error::new(ErrorKind::Timeout, format!("the server did not answer in time; {hint}"))
     }

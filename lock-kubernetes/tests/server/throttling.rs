@@ -1,6 +1,7 @@
 //! Answers which say that a request had no effect, and may be repeated. A middleware gives them instead of the server.
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -75,6 +76,21 @@ async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
         assert_eq!((error.kind(), requests.load(SeqCst)), (Unavailable, expected));
         assert!(retry_after(&error) >= Some(Duration::from_secs(seconds)));
     }
+}
+
+/// Requests that the server has rejected together would otherwise return together, and be rejected again.
+#[tokio::test]
+async fn throttled_requests_get_different_delays() {
+    let (server, mut delays) = (namespace(), BTreeSet::new());
+    let locks =
+        connect(&server, |path| path.contains("/leases").then(|| too_many_requests(40))).await.unwrap();
+    for _ in 0..5 {
+        delays.insert(retry_after(&locks.lock("a").unwrap().status().await.unwrap_err()).unwrap());
+    }
+    assert!(
+        delays.len() > 1 && delays.iter().all(|delay| (40..=60).contains(&delay.as_secs())),
+        "{delays:?}"
+    );
 }
 
 #[tokio::test]

@@ -1,8 +1,11 @@
 //! Answers which say that a request had no effect, and may be repeated.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering::SeqCst},
-    time::Duration,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
 };
 
 use lock_conformance::{Server, servers::Minio};
@@ -42,6 +45,41 @@ async fn lasting_throttling_makes_a_waiter_pause() {
     let error = connect(&url).await.unwrap().acquire(&claim("a", LONG)).await.unwrap_err();
     assert_says(&error, ErrorKind::Unavailable, "SlowDown");
     assert!(retry_after(&error).is_some());
+}
+
+/// Under a rate limit, reads that are retried at two levels would leave no capacity for the writes.
+#[tokio::test]
+async fn only_the_first_attempt_of_a_waiter_retries_a_slowed_read() {
+    let (server, to_slow) = (Minio::start().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let left = to_slow.clone();
+    let rule = move |request: &str| {
+        let is_slowed =
+            request.starts_with("get ") && left.fetch_update(SeqCst, SeqCst, |n| n.checked_sub(1)).is_ok();
+        is_slowed.then(|| refusal(503, "SlowDown"))
+    };
+    let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
+    let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
+    let locks = Locks::with_options(backend, options).unwrap();
+    // The first attempt makes five reads, and each of the next three makes one.
+    to_slow.store(8, SeqCst);
+    let _guard = locks.lock("a").unwrap().acquire().await.unwrap();
+    assert_eq!(locks.statistics().acquire.errors, 4);
+}
+
+/// The backend's retries take longer than this request timeout, but must not turn throttling into an outage.
+#[tokio::test]
+async fn a_wait_continues_through_throttling_that_lasts_longer_than_a_lease() {
+    let (server, began) = (Minio::start().unwrap(), OnceLock::new());
+    let rule = move |request: &str| {
+        let is_lasting = || began.get_or_init(Instant::now).elapsed() < Duration::from_secs(15);
+        (request.contains("/throttled.") && is_lasting()).then(|| refusal(429, "TooManyRequests"))
+    };
+    let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
+    let options =
+        Options::default().with_ttl(Duration::from_secs(10)).with_request_timeout(Duration::from_secs(1));
+    let locks = Locks::with_options(backend, options).unwrap();
+    let _guard = locks.lock("throttled").unwrap().acquire().await.unwrap();
+    assert!(locks.statistics().acquire.errors > 1);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use crate::backend::Moment;
 
 thread_local! {
     static IS_DONE: Cell<bool> = const { Cell::new(false) };
-    static RETRIES: Cell<Retries> = const { Cell::new(Retries::Unspecified) };
+    static RETRIES: Cell<Retries> = const { Cell::new(Retries { until: None, by_engine: false }) };
 }
 
 /// Reports that one of a request's several round trips has completed. This restarts the request's timeout, up to seven
@@ -16,15 +16,13 @@ pub fn round_trip_done() {
     IS_DONE.set(true);
 }
 
-/// How long a backend may pause to repeat a request that the server has throttled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retries {
-    /// The caller is not a request of the engine, or has not waited for anything yet.
-    Unspecified,
-    /// The round trip times out at this time.
-    Until(Moment),
-    /// The request is one of a holder, whose lease or exit cannot wait for a delay. The engine repeats it soon.
-    Urgent,
+/// What a backend must know before it pauses to repeat a request that the server has throttled.
+#[derive(Clone, Copy, Debug)]
+pub struct Retries {
+    /// When the round trip times out. This is `None` outside the engine, and before the request has waited for anything.
+    pub until: Option<Moment>,
+    /// Whether the engine repeats the request itself. It knows how long a holder's lease or a waiter's deadline can wait.
+    pub by_engine: bool,
 }
 
 impl Retries {
