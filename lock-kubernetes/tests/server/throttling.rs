@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -10,17 +11,21 @@ use std::{
 };
 
 use hyper::{Request, Response};
-use lock_conformance::{servers::Kubernetes, support::TIMEOUT};
+use lock_conformance::{
+    servers::Kubernetes,
+    support::{TIMEOUT, until},
+};
 use lock_core::{
     __private::retry_after,
     ErrorKind::{Unavailable, Unsupported},
-    Locks, Options, Result,
+    Lock, Locks, Options, Result,
     recipes::{Once, Slot},
 };
 use lock_kubernetes::{
     KubernetesBackend, KubernetesOptions,
     kube::{Client, client::Body},
 };
+use tokio::time::timeout;
 use tower::service_fn;
 
 use crate::support::{assert_error, config, namespace};
@@ -57,25 +62,44 @@ async fn connecting_and_a_try_succeed_although_every_other_request_is_throttled(
     assert_eq!(lock.status().await.unwrap().holders.len(), 1);
 }
 
+/// Returns a lock whose requests are all throttled with this delay, and the number of those requests.
+async fn throttled_lock(server: &Kubernetes, seconds: u64) -> (Lock, Arc<AtomicUsize>) {
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = requests.clone();
+    let rule = move |path: &str| {
+        path.contains("/leases")
+            .then(|| too_many_requests(seconds))
+            .inspect(|_| _ = counted.fetch_add(1, SeqCst))
+    };
+    (connect(server, rule).await.unwrap().lock("a").unwrap(), requests)
+}
+
 #[tokio::test]
-async fn retries_are_bounded_and_a_waiter_keeps_to_a_long_delay() {
-    for (seconds, expected) in [(1, 11), (300, 1)] {
-        let (server, requests) = (namespace(), Arc::new(AtomicUsize::new(0)));
-        let counted = requests.clone();
-        let rule = move |path: &str| {
-            path.contains("/leases")
-                .then(|| too_many_requests(seconds))
-                .inspect(|_| _ = counted.fetch_add(1, SeqCst))
-        };
-        let lock = connect(&server, rule).await.unwrap().lock("a").unwrap();
-        let error = match seconds {
-            1 => lock.status().await.unwrap_err(),
-            _ => lock.acquire_within(Duration::from_secs(2)).await.unwrap_err(),
-        };
-        // This runtime has one thread, so the release that follows a failed acquire has not been sent yet.
-        assert_eq!((error.kind(), requests.load(SeqCst)), (Unavailable, expected));
-        assert!(retry_after(&error) >= Some(Duration::from_secs(seconds)));
+async fn a_throttled_request_is_repeated_ten_times() {
+    let server = namespace();
+    let (lock, requests) = throttled_lock(&server, 1).await;
+    let error = lock.status().await.unwrap_err();
+    assert_eq!((error.kind(), requests.load(SeqCst)), (Unavailable, 11));
+    assert!(retry_after(&error) >= Some(Duration::from_secs(1)));
+}
+
+#[tokio::test]
+async fn a_waiter_keeps_to_a_long_delay_until_its_timeout() {
+    let server = namespace();
+    let (lock, requests) = throttled_lock(&server, 300).await;
+    let mut wait = pin!(lock.acquire());
+    tokio::select! {
+        () = until("the first request", || requests.load(SeqCst) > 0) => {}
+        ended = &mut wait => panic!("{ended:?}"),
     }
+    // Count while the wait is pending, because its end sends a release.
+    assert!(timeout(Duration::from_secs(2), &mut wait).await.is_err());
+    assert_eq!(requests.load(SeqCst), 1);
+
+    let (lock, _) = throttled_lock(&server, 300).await;
+    let error = lock.acquire_within(Duration::from_secs(1)).await.unwrap_err();
+    assert_eq!(error.kind(), Unavailable);
+    assert!(retry_after(&error) >= Some(Duration::from_secs(300)));
 }
 
 /// Requests that the server has rejected together would otherwise return together, and be rejected again.
