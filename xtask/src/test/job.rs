@@ -40,6 +40,7 @@ const DEMANDING: &[(&str, usize)] = &[
     ("overload::a_burst", ONE_AT_A_TIME),
     ("recovery::an_outage_shorter", PLACES / 4),
     ("conformance on etcd", ONE_AT_A_TIME),
+    ("conformance on kubernetes", ONE_AT_A_TIME),
     // This suite takes fewer places than other suites, because it mostly waits for whole seconds to pass.
     ("conformance on memcached", PLACES / 4),
     // Each check races three clients as fast as the server answers.
