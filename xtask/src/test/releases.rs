@@ -96,11 +96,14 @@ fn folder() -> Result<PathBuf> {
 
 /// Unpacks the files of a release. The files get the current time, so that Cargo does not reuse the build of another
 /// release.
+///
+/// The release's Cargo configuration is left out, because Cargo could not merge it with that of this checkout.
 fn source(folder: &Path, release: &str, commit: &str) -> Result<PathBuf> {
     let source = folder.join(release).join("source");
     fs::create_dir_all(&source)?;
     let mut unpack = Command::new("bash");
-    unpack.args(["-o", "pipefail", "-c", "git archive \"$0\" | tar -x -m -C \"$1\"", commit]).arg(&source);
+    let script = r#"git archive "$0" | tar -x -m -C "$1" && rm -f "$1/.cargo/config.toml""#;
+    unpack.args(["-o", "pipefail", "-c", script, commit]).arg(&source);
     run(&format!("the files of {release}, from the history"), unpack.current_dir(workspace::root()))
         .map_err(|error| format!("{error}\nIn a shallow clone, run `git fetch --unshallow` first."))?;
     Ok(source)
