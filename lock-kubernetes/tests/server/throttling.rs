@@ -106,10 +106,9 @@ async fn a_waiter_keeps_to_a_long_delay_until_its_timeout() {
 #[tokio::test]
 async fn throttled_requests_get_different_delays() {
     let (server, mut delays) = (namespace(), BTreeSet::new());
-    let locks =
-        connect(&server, |path| path.contains("/leases").then(|| too_many_requests(40))).await.unwrap();
+    let (lock, _) = throttled_lock(&server, 40).await;
     for _ in 0..5 {
-        delays.insert(retry_after(&locks.lock("a").unwrap().status().await.unwrap_err()).unwrap());
+        delays.insert(retry_after(&lock.status().await.unwrap_err()).unwrap());
     }
     assert!(
         delays.len() > 1 && delays.iter().all(|delay| (40..=60).contains(&delay.as_secs())),
