@@ -153,7 +153,7 @@ impl Engine {
         }
         let (requests, began) = (&self.requests, self.now());
         let is_too_long =
-            |first_failure| self.now() >= requests.gives_up_at(settings.lease(), began, first_failure);
+            |first_failure| self.now() >= requests.gives_up_at(settings.longest_outage, began, first_failure);
         let mut closing = self.closing.subscribe();
         {
             let mut first_place = pin!(ticket.become_head());

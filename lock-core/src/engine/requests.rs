@@ -222,10 +222,10 @@ impl Requests {
         }
     }
 
-    /// Returns when a wait without a deadline gives up on the server. That is one `lease` after the wait `began`, after
-    /// the `first_failure` of its queue, or after the last answer to any acquire of this client, whichever is latest.
-    pub(crate) fn gives_up_at(&self, lease: Duration, began: Moment, first_failure: Moment) -> Moment {
-        began.max(first_failure).max(self.flow.last_answer()) + lease
+    /// Returns when a wait without a deadline gives up on the server. The `outage` counts from when the wait `began`, from
+    /// the `first_failure` of its queue, or from the last answer to any acquire of this client, whichever is latest.
+    pub(crate) fn gives_up_at(&self, outage: Duration, began: Moment, first_failure: Moment) -> Moment {
+        began.max(first_failure).max(self.flow.last_answer()) + outage
     }
 
     /// Waits until the server has answered no acquire for `length`. Silence before `since` does not count.

@@ -15,6 +15,8 @@ pub(crate) struct Settings {
     pub(crate) options: Options,
     grace: Duration,
     pub(crate) request_timeout: Duration,
+    /// The outage after which a wait without a deadline gives up. By default, that is one lease.
+    pub(crate) longest_outage: Duration,
     pub(crate) label: Arc<str>,
     pub(crate) shares: Shares,
     /// The shares of one permit, of which `shares` is a multiple.
@@ -65,6 +67,7 @@ impl Settings {
             options,
             grace,
             request_timeout,
+            longest_outage: ttl + grace,
             label,
             shares: Shares::ALL,
             permit: Shares::ALL,

@@ -189,7 +189,7 @@ impl Waiter {
                 Err(closed) => return Next::Return(Err(closed)),
             },
             () = requests.sleep_until(deadline) => return Next::Return(not_sent().map(|()| None)),
-            () = requests.no_answer_for(self.settings.lease(), began), if self.deadline.is_none() => {
+            () = requests.no_answer_for(self.settings.longest_outage, began), if self.deadline.is_none() => {
                 // The tasks behind have waited for the silent server too, so let them give up.
                 let result = not_sent().inspect_err(|error| _ = self.head.failed(error.clone(), began));
                 return Next::Return(result.map(|()| None));
@@ -292,7 +292,8 @@ impl Waiter {
         } else {
             let (first_failure, began) =
                 (self.head.failed(error.clone(), now), self.head.began.get_or_insert(now));
-            self.deadline.or_else(|| Some(requests.gives_up_at(self.settings.lease(), *began, first_failure)))
+            self.deadline
+                .or_else(|| Some(requests.gives_up_at(self.settings.longest_outage, *began, first_failure)))
         };
         if deadline.is_some_and(|deadline| now >= deadline) {
             return Next::Return(Err(error));

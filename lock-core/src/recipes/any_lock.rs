@@ -180,6 +180,13 @@ impl AnyLock {
         &self.choices[0]
     }
 
+    /// Returns the gate. Its ttl is capped, but its waiters outlast the same outages as those of a choice.
+    fn gate(&self) -> Result<Lock> {
+        let mut gate = self.first().helper(self.gate.clone())?;
+        Arc::make_mut(&mut gate.settings).longest_outage = self.first().settings.longest_outage;
+        Ok(gate)
+    }
+
     /// Returns all choices, rotated to start at a random position.
     fn order(&self) -> Vec<&Lock> {
         let mut order: Vec<_> = self.choices.iter().collect();
@@ -194,7 +201,7 @@ impl AnyLock {
             return Ok(Some(lock));
         }
         order.rotate_left(tried);
-        let gate = self.first().helper(self.gate.clone())?;
+        let gate = self.gate()?;
         let _gate = tokio::select! {
             biased;
             gate = wait_for(&gate, deadline) => match gate {

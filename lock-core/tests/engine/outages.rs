@@ -91,3 +91,18 @@ async fn the_tasks_behind_a_head_that_cannot_send_give_up_with_it() {
         assert!(result.is_err() && (LEASE..2 * LEASE + RETRY).contains(&took), "it ended after {took:?}");
     }
 }
+
+/// Most of these tasks wait at the pool's gate, whose lease is shorter than that of the pool's locks.
+#[tokio::test(start_paused = true)]
+async fn the_waiters_of_a_pool_give_up_after_the_lease_of_its_locks() {
+    let (locks, script) = World::new().client();
+    script.always(RequestKind::Ready, Injection::Refuse);
+    let pool = locks.lock_any(["a", "b"]).unwrap().with_ttl(12 * TTL).unwrap();
+    let wait = |_| {
+        let (pool, began) = (pool.clone(), Instant::now());
+        tokio::spawn(async move { (pool.acquire().await.map(drop), began.elapsed()) })
+    };
+    for wait in (0..10).map(wait).collect::<Vec<_>>() {
+        assert_fails_after(wait, 12 * LEASE).await;
+    }
+}
