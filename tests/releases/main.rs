@@ -50,3 +50,5 @@ mod v0_1_6;
 mod v0_1_7;
 #[cfg(feature = "memory")]
 mod v0_1_8;
+#[cfg(feature = "memory")]
+mod v0_1_9;

@@ -12,7 +12,7 @@ use serde_json::Value;
 /// on, and with the older releases that you name.
 macro_rules! test_each_release {
     ($check:ident $(, $older:ident)*) => {
-        test_each_release!($check: $($older)* v0_1_2 v0_1_3 v0_1_4 v0_1_5 v0_1_6 v0_1_7 v0_1_8);
+        test_each_release!($check: $($older)* v0_1_2 v0_1_3 v0_1_4 v0_1_5 v0_1_6 v0_1_7 v0_1_8 v0_1_9);
     };
     ($check:ident: $($release:ident)*) => {
         mod $check {

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The number and the commit of each release, the oldest first.
-const RELEASES: [(&str, &str); 9] = [
+const RELEASES: [(&str, &str); 10] = [
     ("0.1.0", "e7c0c12"),
     ("0.1.1", "c24c0ef"),
     ("0.1.2", "c67725e"),
@@ -22,6 +22,7 @@ const RELEASES: [(&str, &str); 9] = [
     ("0.1.6", "3e9d2af5"),
     ("0.1.7", "2bae9eab"),
     ("0.1.8", "50a8fdc6"),
+    ("0.1.9", "38ec2a3c"),
 ];
 
 const FIRST_WITH_PYTHON: &str = "0.1.2";

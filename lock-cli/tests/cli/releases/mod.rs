@@ -23,7 +23,7 @@ use serde_json::Value;
 
 use crate::support::{TestDir, hold_at, polylock, shown, text};
 
-const LISTS: [(&str, &str); 9] = [
+const LISTS: [(&str, &str); 10] = [
     ("0.1.0", include_str!("0.1.0.txt")),
     ("0.1.1", include_str!("0.1.1.txt")),
     ("0.1.2", include_str!("0.1.2.txt")),
@@ -33,6 +33,7 @@ const LISTS: [(&str, &str); 9] = [
     ("0.1.6", include_str!("0.1.6.txt")),
     ("0.1.7", include_str!("0.1.7.txt")),
     ("0.1.8", include_str!("0.1.8.txt")),
+    ("0.1.9", include_str!("0.1.9.txt")),
 ];
 
 #[test]
