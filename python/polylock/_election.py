@@ -53,8 +53,9 @@ class Election:
     def campaign(self, address: str, *, wait: Duration | None = None) -> Campaign:
         """Returns a context manager that waits until this process is the leader, and publishes `address`.
 
-        Entering it raises `Busy` if another process is still the leader after `wait`. By default, it waits
-        indefinitely.
+        Entering it raises `Busy` if another process is still the leader after `wait`. By default there is
+        no limit, but an outage of one `ttl` raises `Unavailable`. Campaign in a loop that catches both
+        `Unavailable` and `LockLost`, so that there is a leader again after an outage.
         """
         return Campaign(self._server, self._lock.with_wait(wait), address)
 

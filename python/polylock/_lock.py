@@ -53,8 +53,9 @@ class Lock(Blocks[Guard]):
         Keep a reference to this object or to the guard, because the lock is released when both are gone.
 
         `wait` overrides the timeout that the lock was created with. Raises `Busy` when that timeout expires,
-        and `Unavailable` if the server does not answer. An exception during the wait, such as
-        `KeyboardInterrupt`, withdraws the request from the server.
+        or `Unavailable` if the server is down then. Without a timeout, an outage of one `ttl` raises
+        `Unavailable`. An exception during the wait, such as `KeyboardInterrupt`, withdraws the request from
+        the server.
         """
         with self._attempt(wait) as request:
             return self._guard_of(request.run())

@@ -86,7 +86,8 @@ class Locks:
         """Returns the lock with this name without acquiring it. Use it in `with` or `async with`.
 
         Args:
-            wait: How long to wait for the lock before raising `Busy`. Default: no limit.
+            wait: How long to wait for the lock before raising `Busy`, or `Unavailable` if the server is down.
+                By default there is no limit, but an outage of one `ttl` raises `Unavailable`.
             ttl: Overrides the `ttl` of `connect`.
             shared: Acquire it as a reader. Readers hold it together, but never together with a writer.
             max_hold: Overrides the `max_hold` of `connect`.
@@ -184,7 +185,8 @@ class Locks:
             attempts: How often the job may start for one scheduled time or key. After that, calls raise
                 `TooManyAttempts`. Default: no limit.
             retry_after: How long all workers wait after a failure. The delay doubles with each attempt.
-            wait: How long to wait for another worker's run before raising `Busy`. Default: no limit.
+            wait: How long to wait for another worker's run before raising `Busy`. By default there is no
+                limit, but an outage of one `ttl` raises `Unavailable`.
             ttl: Overrides the `ttl` of `connect`.
             max_hold: Overrides the `max_hold` of `connect`.
             listed: Pass `False` if every order or user has its own job name. The call then never reads or

@@ -1,5 +1,6 @@
 """Runs the Python examples of the manual, each of which begins with the name of its file."""
 
+import contextlib
 import re
 import shutil
 import socket
@@ -14,6 +15,7 @@ import psycopg
 import pytest
 
 import polylock
+from conftest import redis_server
 from support import PASSWORD, TIMEOUT, Server, examples, lines, running, until
 
 
@@ -40,7 +42,27 @@ def test_the_examples_run_without_rust(postgres: Server, folder: Path) -> None:
     assert python(postgres, folder, "loss.py") == "part 0\npart 1\npart 2\n"
     assert python(postgres, folder, "jobs.py") == "migrating, attempt 1\n"
     assert python(postgres, folder, "jobs.py") == ""
-    assert python(postgres, folder, "leader.py") == "http://10.0.0.7:8080 leads\n"
+
+
+def test_the_leader_and_a_candidate_outlast_an_outage_of_more_than_a_lease(folder: Path) -> None:
+    server = Server(f"unix://{folder}/socket?password={PASSWORD}&ttl=3s")
+    logs = [folder / "first", folder / "second"]
+
+    def has_said(word: str, log: Path) -> bool:
+        return any(line.startswith(word) for line in lines(log))
+
+    with contextlib.ExitStack() as replicas:
+        with redis_server("--unixsocket", f"{folder}/socket"):
+            for log in logs:
+                options = {"cwd": folder, "env": server.environment, "stdout": log.open("a")}
+                with options["stdout"]:
+                    replicas.enter_context(running("python", "-u", "leader.py", **options))
+            until(lambda: server.waiters("scheduler") and any(has_said("leading", it) for it in logs))
+        until(lambda: all(has_said("not leading", it) for it in logs))
+        for log in logs:
+            log.write_text("")
+        with redis_server("--unixsocket", f"{folder}/socket"):
+            until(lambda: server.waiters("scheduler") and any(has_said("leading", it) for it in logs))
 
 
 METRICS = """
