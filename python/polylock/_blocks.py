@@ -9,10 +9,11 @@ from typing import Generic, TypeVar
 
 from . import _frames, _native
 from ._errors import Error
+from ._exits import Exits
 from ._guard import Guard
 from ._hold import Hold, take_interchangeable
 from ._request import Request
-from ._statement import Exits, Statement
+from ._statement import Statement
 
 G = TypeVar("G", bound=Guard | None)
 

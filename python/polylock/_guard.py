@@ -6,9 +6,10 @@ from typing import TypeVar
 
 from ._calls import ask, run_async
 from ._errors import Error
+from ._exits import Exits
 from ._hold import Hold
 from ._owner import current_task
-from ._statement import Exits, Statement
+from ._statement import Statement
 
 Duration = float | timedelta | str
 """A number of seconds, a `timedelta`, or a string such as "90s" or "1h"."""

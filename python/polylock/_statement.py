@@ -5,11 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from types import FrameType, TracebackType
-from typing import TYPE_CHECKING
 
 from . import _frames
-from ._hold import Hold
 
 _next = threading.local()
 
@@ -31,8 +28,13 @@ class Statement:
         """Returns the statement that is calling `__enter__`."""
         return vars(_next).pop("statement", None) or Statement(stays_with_owner=False, is_manual=True)
 
+    @staticmethod
+    def forget() -> None:
+        """Forgets the last lookup of `__exit__`."""
+        vars(_next).clear()
 
-class _Exit:
+
+class Exit:
     """Gives each block an `__exit__` of its own, which passes a `Statement` to `leave`.
 
     Python does not tell `__exit__` which block ends. But just before they call `__enter__`, both `with` and
@@ -49,41 +51,3 @@ class _Exit:
         )
         leave = partial(self.__wrapped__, statement=statement)
         return leave if instance is None else partial(leave, instance)
-
-
-class Exits:
-    """Implements `__exit__` and `__aexit__`, which end the hold of their own statement."""
-
-    def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
-        raise NotImplementedError
-
-    def _exit(
-        self, kind: object, error: BaseException | None, traceback: object, statement: Statement
-    ) -> None:
-        vars(_next).clear()  # a direct call of `__exit__` is followed by no `__enter__`
-        self._hold_of(statement, _frames.caller()).leave(error)
-
-    async def _aexit(
-        self, kind: object, error: BaseException | None, traceback: object, statement: Statement
-    ) -> None:
-        vars(_next).clear()
-        await self._hold_of(statement, _frames.caller()).leave_async(error)
-
-    if TYPE_CHECKING:
-
-        def __exit__(
-            self,
-            kind: type[BaseException] | None,
-            error: BaseException | None,
-            traceback: TracebackType | None,
-        ) -> None: ...
-
-        async def __aexit__(
-            self,
-            kind: type[BaseException] | None,
-            error: BaseException | None,
-            traceback: TracebackType | None,
-        ) -> None: ...
-
-    else:
-        __exit__, __aexit__ = _Exit(_exit), _Exit(_aexit)
