@@ -109,8 +109,9 @@ pub(crate) struct Run {
     pub(crate) exclusive: bool,
     /// Allow this many commands to run at the same time, across all machines
     ///
-    /// Use the same number everywhere. While machines disagree, the larger number is the limit. Commands that run
-    /// together have different fencing tokens, so do not let a database check POLYLOCK_FENCING_TOKEN.
+    /// Use the same number everywhere. While you roll out a new number, some commands may wait longer, but there are
+    /// never more at once than the larger number allows. Commands that run together have different fencing tokens, so
+    /// do not let a database check POLYLOCK_FENCING_TOKEN.
     #[arg(long, value_name = "NUMBER", conflicts_with = "slot", value_parser = clap::value_parser!(u32).range(1..=i64::from(polylock::backend::Shares::MAX_PERMITS)))]
     #[arg(help_heading = SEVERAL)]
     pub(crate) at_most: Option<u32>,
