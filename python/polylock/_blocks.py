@@ -26,14 +26,15 @@ class Blocks(Exits, Generic[G]):
         self._blocks: dict[Statement, Hold] = {}
 
     def __enter__(self) -> G:
-        statement = Statement.take()
+        statement = Statement.take(self)
         return self._enter(statement, self._request_for(statement, _frames.caller(), is_async=False).run())
 
     async def __aenter__(self) -> G:
-        statement = Statement.take()
+        statement = Statement.take(self)
         hold = await self._request_for(statement, _frames.caller(), is_async=True).run_async()
-        hold.cancel_task_on_loss()
-        return self._enter(statement, hold)
+        guard = self._enter(statement, hold)
+        hold.cancel_task_on_loss(statement)
+        return guard
 
     def _request(self, lock: _native.Lock) -> Request:
         raise NotImplementedError
@@ -52,7 +53,8 @@ class Blocks(Exits, Generic[G]):
     def _enter(self, statement: Statement, hold: Hold) -> G:
         guard = self._wrap(hold)
         hold.block_guard = weakref.ref(guard) if guard else None
-        self._blocks[statement], hold.is_in_block = hold, statement.stays_with_owner
+        self._blocks[statement] = hold
+        hold.enter(statement)
         return guard
 
     def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:

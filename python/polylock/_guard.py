@@ -20,7 +20,8 @@ G = TypeVar("G", bound="Guard")
 class Guard(Exits):
     """Represents a lock that you hold. polylock renews it in the background until it is released or lost.
 
-    You can use a guard in `with` or `async with`, which release the lock at the end of the block.
+    You can use a guard in `with` or `async with`. The lock is released when the last open block of the guard
+    ends, and entering a released guard raises `LockLost`.
 
     A forked child does not inherit its parent's locks. In the child, `held` is `False` and `release` does
     nothing.
@@ -79,21 +80,29 @@ class Guard(Exits):
             await run_async(call)
 
     def __enter__(self: G) -> G:
-        hold, statement = self._hold, Statement.take()
-        if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
-            self._native.release()
-            raise Error(
-                f"the thread or task that acquired {self.name!r} has re-entered it, so its guard cannot move "
-                "here and is released; to pass a guard on, acquire the lock without `reentrant`"
-            )
-        hold.move_to_caller()
-        hold.is_in_block = statement.stays_with_owner
+        self._enter(Statement.take(self))
         return self
 
     async def __aenter__(self: G) -> G:
-        self.__enter__()
-        self._hold.cancel_task_on_loss()
+        self._enter(statement := Statement.take(self))
+        self._hold.cancel_task_on_loss(statement)
         return self
+
+    def _enter(self, statement: Statement) -> None:
+        hold = self._hold
+        with hold.mutex:
+            if not self._native.is_open and (hold.has_failed or not hold.is_job):
+                self.check()
+            if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
+                if not hold.open_blocks():
+                    self._native.release()
+                raise Error(
+                    f"the thread or task that acquired {self.name!r} has re-entered it, so its guard cannot "
+                    "move here, and is released unless it is in a `with` block; to pass a guard on, acquire "
+                    "the lock without `reentrant`"
+                )
+            hold.move_to_caller()
+            hold.enter(statement)
 
     def _is_reentered(self) -> bool:
         """Whether code that can run at the same time as the caller shares this guard's claim."""

@@ -6,8 +6,10 @@ import asyncio
 import contextlib
 import warnings
 import weakref
+from _thread import RLock
 from collections.abc import Hashable, Iterable
 from contextvars import ContextVar
+from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from . import _native
@@ -17,6 +19,7 @@ from ._frames import MovableBlock
 from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
+from ._statement import Statement
 
 K = TypeVar("K")
 
@@ -49,14 +52,25 @@ class Hold:
     """The guard that `acquire` has returned, until a `with` block takes over the hold."""
     releaser: weakref.ref[object] | None = None
     """This reference is alive while a `Lock.release` that was passed to a helper may still run."""
-    _watch: LossWatch | None = None
+    has_failed = False
+    """Whether a block has released it after an exception or a loss, so that a job is not done."""
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
         self.server, self.part, self.is_reader = server, lock.part, lock.is_reader
         self.name = lock.name if len(lock.names) == 1 else None
         """`None` while `lock_any` has not chosen."""
         self.owner = Owner()
+        self._blocks: dict[Statement, _Block] = {}
+        self._mutex = RLock()
         self._register()
+
+    @property
+    def mutex(self) -> contextlib.AbstractContextManager[object]:
+        """Keeps one thread from entering a block while another releases the lock at the end of the last one.
+
+        A forked child may inherit the mutex in the locked state, but none of its parent's holds is open.
+        """
+        return self._mutex if self.is_open else contextlib.nullcontext()
 
     @property
     def is_open(self) -> bool:
@@ -136,34 +150,64 @@ class Hold:
             holds[:-_MAX_INHERITED] = [hold for hold in holds[:-_MAX_INHERITED] if hold.is_job]
         _inherited.set(tuple(map(weakref.ref, holds)))
 
-    def cancel_task_on_loss(self) -> None:
-        if self.guard and (task := asyncio.current_task()):
-            self._watch = LossWatch(task, self.guard)
+    def enter(self, statement: Statement) -> None:
+        """Opens a block of the current owner."""
+        self.is_in_block = statement.stays_with_owner
+        self._blocks[statement] = _Block(statement, self.owner, self._peers, self.movable_block)
 
-    def leave(self, error: BaseException | None) -> None:
-        """Releases the lock at the end of a block. `error` is the block's exception, if any."""
+    def open_blocks(self) -> list[_Block]:
+        """Returns the blocks that can still end, the oldest first."""
+        return [it for it in self._blocks.copy().values() if it.statement.closer() is not None]
+
+    def cancel_task_on_loss(self, statement: Statement) -> None:
+        if self.guard and (task := asyncio.current_task()):
+            self._blocks[statement].watch = LossWatch(task, self.guard)
+
+    def leave(self, statement: Statement, error: BaseException | None) -> None:
+        """Ends a block, and releases the lock if it was the last. `error` is the block's exception."""
+        block = self._block_of(statement)
         try:
-            ask(lambda: self._end(error))
+            ask(lambda: self._end(block, error))
         except Error as problem:
             if self._must_raise(problem, error):
                 raise
 
-    async def leave_async(self, error: BaseException | None) -> None:
-        watch, self._watch = self._watch, None
-        loss = watch.stop() if watch else None
-        if call := self._end(error):
-            try:
+    async def leave_async(self, statement: Statement, error: BaseException | None) -> None:
+        block = self._block_of(statement)
+        loss = block.watch.stop() if block and block.watch else None
+        try:
+            if call := self._end(block, error):
                 await run_async(call)
-            except Error as problem:
-                if self._must_raise(problem, error):
-                    raise
+        except Error as problem:
+            if self._must_raise(problem, error):
+                raise
         if loss and isinstance(error, asyncio.CancelledError):
             raise loss from error
 
-    def _end(self, error: BaseException | None) -> _native.Call[None] | None:
-        if self.guard is None:
-            return None
-        return self.guard.release() if error is None else self.guard.fail(not isinstance(error, Exception))
+    def _block_of(self, statement: Statement) -> _Block | None:
+        """Returns the block that ends. If the program calls `__exit__` itself, its statement is a new one."""
+        return self._blocks.get(statement) or max(
+            reversed(self._blocks.copy().values()),
+            key=lambda it: (it.statement.is_manual, it.owner.is_current),
+            default=None,
+        )
+
+    def _end(self, block: _Block | None, error: BaseException | None) -> _native.Call[None] | None:
+        with self.mutex:
+            if block:
+                self._blocks.pop(block.statement, None)
+            if self.guard is None or not self.guard.is_open:
+                return None
+            if self._blocks and not self.is_job and (others := self.open_blocks()):
+                last = others[-1]
+                self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
+                self.is_in_block = last.statement.stays_with_owner
+                self.guard.check()
+                return None
+            self.has_failed = error is not None or not self.guard.held
+            return (
+                self.guard.release() if error is None else self.guard.fail(not isinstance(error, Exception))
+            )
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
         """Whether to raise an error of the release, which must never hide the block's own exception."""
@@ -226,6 +270,18 @@ def within_jobs(lock: _native.Lock) -> _native.Lock:
 
 def _open(holds: Iterable[weakref.ref[Hold]]) -> list[Hold]:
     return [hold for known in tuple(holds) if (hold := known()) and hold.is_open]
+
+
+@dataclass(eq=False)
+class _Block:
+    """An open `with` block, and the ownership that its hold returns to when the later blocks have ended."""
+
+    statement: Statement
+    owner: Owner
+    peers: _Peers
+    movable_block: MovableBlock | None
+    watch: LossWatch | None = None
+    """Only an `async with` block has one."""
 
 
 class _Peers(list[weakref.ref[Hold]]):

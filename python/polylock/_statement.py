@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -16,6 +17,11 @@ class Statement:
 
     wrappers: Sequence[Callable[[], object]] = ()
     """References to the objects that have called `__enter__`. Only set if `is_manual` is true."""
+    closer: weakref.ref[object]
+    """The object that can end the block: its own `__exit__`, or the context manager if `is_manual` is true.
+
+    It dies early if, for example, the program drops the result of `ExitStack.pop_all`.
+    """
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
         self.is_manual = is_manual
@@ -24,9 +30,13 @@ class Statement:
         """`False` for an `ExitStack` and inside a generator, because both can be passed to other code."""
 
     @staticmethod
-    def take() -> Statement:
-        """Returns the statement that is calling `__enter__`."""
-        return vars(_next).pop("statement", None) or Statement(stays_with_owner=False, is_manual=True)
+    def take(manager: object) -> Statement:
+        """Returns the statement that is calling the manager's `__enter__`."""
+        statement: Statement | None = vars(_next).pop("statement", None)
+        if statement is None:
+            statement = Statement(stays_with_owner=False, is_manual=True)
+            statement.closer = weakref.ref(manager)
+        return statement
 
     @staticmethod
     def forget() -> None:
@@ -49,5 +59,6 @@ class Exit:
         _next.statement = statement = Statement(
             instance is not None and _frames.is_plain_with(_frames.caller())
         )
-        leave = partial(self.__wrapped__, statement=statement)
-        return leave if instance is None else partial(leave, instance)
+        leave = partial(self.__wrapped__, *(() if instance is None else (instance,)), statement=statement)
+        statement.closer = weakref.ref(leave)
+        return leave

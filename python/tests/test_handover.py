@@ -1,0 +1,200 @@
+"""A guard that is used in several blocks keeps its lock until the last of them ends."""
+
+import asyncio
+import contextlib
+import os
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import polylock
+from polylock.testing import Memory
+from support import TIMEOUT, Server
+
+LOCKS = polylock.connect("memory:?request_timeout=1h")
+
+
+@contextlib.contextmanager
+def receiving(guard: polylock.Guard, pool: ThreadPoolExecutor) -> Iterator[Callable[[], None]]:
+    """Enters the guard on the pool's thread, and yields a function that ends that block."""
+    entered, over = threading.Event(), threading.Event()
+
+    def work() -> None:
+        with guard:
+            entered.set()
+            over.wait(TIMEOUT)
+
+    receiver = pool.submit(work)
+    entered.wait(TIMEOUT)
+    try:
+        yield lambda: (over.set(), receiver.result())
+    finally:
+        over.set()
+
+
+@pytest.fixture
+def pool() -> Iterator[ThreadPoolExecutor]:
+    with ThreadPoolExecutor(1) as pool:
+        yield pool
+
+
+@pytest.mark.parametrize("block", [LOCKS.lock("a"), LOCKS.election("a").campaign("me")])
+def test_a_released_guard_cannot_be_entered(block) -> None:
+    with block as guard:
+        pass
+    with pytest.raises(polylock.LockLost, match="was released"), guard:
+        pytest.fail("the block runs without its lock")
+
+
+def test_a_forked_child_cannot_enter_the_guard_of_its_parent(redis: Server, name: str) -> None:
+    source = """
+        with locks.lock(name) as guard:
+            if child := os.fork():
+                os.waitpid(child, 0)
+            else:
+                try:
+                    with guard:
+                        print("entered")
+                except polylock.LockLost as error:
+                    print(error)
+    """
+    assert "the parent process acquired it" in redis.run_python(source, name)
+
+
+def test_the_guard_of_a_job_that_has_ended_can_be_entered_only_if_the_job_is_done() -> None:
+    once = LOCKS.once("a", key="v1")
+    with pytest.raises(OSError), once as failed:
+        raise OSError
+    with pytest.raises(polylock.LockLost), failed:
+        pytest.fail("another worker may be running the job")
+    with once as done:
+        pass
+    with done:
+        assert not done.held
+
+
+def test_the_first_block_that_ends_completes_a_job() -> None:
+    with LOCKS.once("a", key="v1") as job:
+        with job:
+            pass
+        assert [run.outcome for run in LOCKS.history("a").runs] == ["done"]
+
+
+@pytest.mark.parametrize("giver", ["with", "guard", "stack", "by hand"])
+@pytest.mark.parametrize("fails", [False, True])
+def test_the_receiver_keeps_the_lock_after_the_givers_block(giver: str, fails: bool, pool) -> None:
+    lock = LOCKS.lock("a")
+
+    class Wrapper:
+        def __enter__(self):
+            return lock.__enter__()
+
+        def __exit__(self, *error):
+            return lock.__exit__(*error)
+
+    blocks = {"with": lambda: lock, "guard": lock.acquire, "stack": contextlib.ExitStack, "by hand": Wrapper}
+    with contextlib.ExitStack() as later:
+        with contextlib.suppress(OSError), blocks[giver]() as entered:
+            guard = entered.enter_context(lock) if giver == "stack" else entered
+            finish = later.enter_context(receiving(guard, pool))
+            if fails:
+                raise OSError
+        assert guard.held and lock.locked()
+        finish()
+        assert not lock.locked()
+
+
+def test_the_lock_returns_to_a_giver_whose_block_is_still_open(pool) -> None:
+    lock = LOCKS.lock("a")
+    with lock as guard:
+        with receiving(guard, pool) as finish:
+            finish()
+        assert guard.held
+        with pytest.raises(polylock.Deadlock), lock:
+            pass
+        refusal = pool.submit(lock.acquire, wait=0.01).exception()
+        assert isinstance(refusal, polylock.Busy) and "holds it already" not in str(refusal)
+    assert not lock.locked()
+
+
+def test_each_block_reports_a_loss(polylock_memory: Memory, pool) -> None:
+    with contextlib.ExitStack() as later:
+        with pytest.raises(polylock.LockLost), LOCKS.lock("a") as guard:
+            finish = later.enter_context(receiving(guard, pool))
+            polylock_memory.lose("a")
+        with pytest.raises(polylock.LockLost):
+            finish()
+
+
+@pytest.mark.parametrize("leaves", ["giver", "receiver", "neither"])
+def test_a_loss_cancels_only_the_tasks_whose_blocks_are_open(leaves: str, polylock_memory: Memory) -> None:
+    async def main() -> None:
+        guards, over = asyncio.Queue(), asyncio.Event()
+        go_on = {"giver": asyncio.Event(), "receiver": asyncio.Event()}
+
+        async def use(role: str, block) -> None:
+            async with block as guard:
+                guards.put_nowait(guard)
+                await go_on[role].wait()
+            guards.put_nowait(None)
+            await over.wait()
+
+        tasks = {"giver": asyncio.create_task(use("giver", LOCKS.lock("a")))}
+        tasks["receiver"] = asyncio.create_task(use("receiver", await guards.get()))
+        guard = await guards.get()
+        if outside := tasks.pop(leaves, None):
+            go_on[leaves].set()
+            await guards.get()
+        assert guard.held
+        polylock_memory.lose("a")
+        for task in tasks.values():
+            with pytest.raises(polylock.LockLost):
+                await task
+        over.set()
+        if outside:
+            await outside
+
+    asyncio.run(main())
+
+
+def test_a_block_that_nothing_can_end_does_not_keep_the_lock() -> None:
+    lock = LOCKS.lock("a", wait=0)
+    with contextlib.ExitStack() as stack:
+        guard = stack.enter_context(lock)
+        stack.pop_all()
+    with guard:
+        pass
+    with LOCKS.election("a").campaign("me", wait=0).__enter__():
+        pass
+    assert not lock.locked()
+
+
+def test_a_guard_that_cannot_move_stays_with_its_block(pool) -> None:
+    lock = LOCKS.lock("a", reentrant=True)
+    with lock as guard:
+        with lock:
+            assert "re-entered" in str(pool.submit(guard.__enter__).exception())
+        assert guard.held
+
+
+def test_a_receiver_that_enters_as_the_giver_leaves_has_the_lock_or_raises(pool) -> None:
+    def work(guard: polylock.Guard) -> bool:
+        with contextlib.suppress(polylock.LockLost), guard:
+            os.sched_yield()
+            return guard.held
+        return True
+
+    lock, interval = LOCKS.lock("a"), sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        for delay in range(300):
+            with lock as guard:
+                receiver = pool.submit(work, guard)
+                for _ in range(delay * 10):
+                    pass
+            assert receiver.result() and not guard.held
+    finally:
+        sys.setswitchinterval(interval)
