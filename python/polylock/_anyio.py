@@ -1,4 +1,4 @@
-"""Finds out for which task AnyIO's thread pool runs a function.
+"""Finds out for which task and event loop AnyIO's thread pool runs a function.
 
 AnyIO has no public API for that. If its private attributes change, the task is unknown, so `Lock.release`
 refuses to release what another function in the pool has acquired.
@@ -21,10 +21,14 @@ def current_worker() -> threading.Thread | None:
     return None
 
 
+def current_loop() -> object:
+    """Returns the event loop that this worker serves now. Since AnyIO 4.17, all loops share one pool."""
+    return getattr(_of_this_thread("current_token"), "native_token", None)
+
+
 def current_request() -> asyncio.Task[Any] | None:
     """Returns the task that waits for this worker, or `None` if that is unclear."""
-    state = getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None)
-    scope: Any = getattr(state, "current_cancel_scope", None)
+    scope = _of_this_thread("current_cancel_scope")
     # Before AnyIO 4.14, which added `TaskHandle`, the tasks of a group share this scope. The waiting task has
     # opened a scope of its own inside it.
     if not hasattr(sys.modules.get("anyio"), "TaskHandle"):
@@ -32,3 +36,7 @@ def current_request() -> asyncio.Task[Any] | None:
             return None
         scope = inner[0] if inner else scope
     return getattr(scope, "_host_task", None)
+
+
+def _of_this_thread(name: str) -> Any:
+    return getattr(getattr(sys.modules.get("anyio._core._eventloop"), "threadlocals", None), name, None)

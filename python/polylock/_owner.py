@@ -118,6 +118,7 @@ class _ThreadHome:
         worker = _anyio.current_worker()
         self.is_in_anyio = worker is not None
         self.loop: object = getattr(worker, "loop", None)
+        """Before AnyIO 4.17, a worker belongs to one event loop."""
 
 
 def _home() -> object:
@@ -128,4 +129,5 @@ def _home() -> object:
     """
     if not hasattr(_local, "home"):
         _local.home = _ThreadHome()
-    return _local.home.loop or _local.home
+    home = _local.home
+    return home.loop or (home.is_in_anyio and _anyio.current_loop()) or home

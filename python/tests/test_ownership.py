@@ -196,12 +196,32 @@ def test_a_reentered_guard_moves_to_code_that_its_block_calls() -> None:
     assert not lock.locked()
 
 
+@pytest.mark.parametrize("request_is", ["the same", "a later one"])
+def test_another_worker_of_anyio_releases_what_a_request_has_left(request_is: str) -> None:
+    lock, begun, over = LOCKS.lock("a"), threading.Event(), threading.Event()
+
+    async def main() -> None:
+        begin = anyio.to_thread.run_sync(lambda: lock.acquire() and threading.get_ident())
+        first = await (begin if request_is == "the same" else asyncio.create_task(begin))
+        slow = asyncio.create_task(anyio.to_thread.run_sync(lambda: (begun.set(), over.wait(TIMEOUT))))
+        await asyncio.to_thread(begun.wait, TIMEOUT)
+        try:
+            second = await anyio.to_thread.run_sync(lambda: lock.release() or threading.get_ident())
+        finally:
+            over.set()
+        await slow
+        assert first != second and not lock.locked()
+
+    asyncio.run(main())
+
+
 def test_a_lock_outlives_the_worker_of_anyio_that_acquired_it() -> None:
     lock = LOCKS.lock("a")
 
     async def main() -> None:
         worker = await anyio.to_thread.run_sync(lambda: lock.acquire() and threading.current_thread())
-        worker.stop()  # as AnyIO does with an idle worker
+        # This is how AnyIO ends a worker, before and since version 4.17.
+        worker.stop() if hasattr(worker, "stop") else worker.queue.put(None)
         worker.join()
         assert lock.locked()
         await anyio.to_thread.run_sync(lambda: lock.release())

@@ -51,7 +51,7 @@ async def in_pool(missing: str, function: Callable[[], object]) -> None:
 
 
 @pytest.mark.parametrize(
-    "missing", ["nothing", "current_cancel_scope", "_host_task", "_child_scopes", "loop"]
+    "missing", ["nothing", "current_cancel_scope", "_host_task", "_child_scopes", "loop", "current_token"]
 )
 @pytest.mark.parametrize("works_in", ["thread", "task"])
 def test_a_worker_of_anyio_frees_no_other_tasks_lock(missing: str, works_in: str) -> None:
@@ -98,7 +98,7 @@ def test_a_request_does_not_free_the_lock_of_its_abandoned_thread(
 
     async def main() -> None:
         with contextlib.suppress(asyncio.CancelledError):
-            await anyio.to_thread.run_sync(work, asyncio.current_task())
+            await anyio.to_thread.run_sync(work, asyncio.current_task(), abandon_on_cancel=True)
         try:
             await anyio.to_thread.run_sync(assert_release_is_refused, lock)
         finally:

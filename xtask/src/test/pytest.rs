@@ -16,14 +16,26 @@ use crate::{
 ///
 /// List a test here only if it pins a private detail or a wrong result. Any other failure means that a user's program
 /// would break, so fix the package instead.
-const EXCLUDED: &[Exclusion] = &[(
-    "0.1.2",
-    "tests/test_errors.py::test_exceptions_have_one_base_and_can_be_pickled",
-    "it pins the number of exception classes, and 0.1.3 added `Deadlock`. The later suites check the same for all of them",
-)];
+const EXCLUDED: &[Exclusion] = &[
+    (
+        &["0.1.2"],
+        "tests/test_errors.py::test_exceptions_have_one_base_and_can_be_pickled",
+        "it pins the number of exception classes, and 0.1.3 added `Deadlock`. The later suites check the same for all of them",
+    ),
+    (
+        &["0.1.4", "0.1.5", "0.1.6", "0.1.7", "0.1.8", "0.1.9"],
+        "tests/test_ownership.py::test_a_lock_outlives_the_worker_of_anyio_that_acquired_it",
+        "it calls a private method that AnyIO 4.17 has removed. Today's copy ends the worker in another way",
+    ),
+    (
+        &["0.1.5", "0.1.6", "0.1.7", "0.1.8", "0.1.9"],
+        "tests/test_private_apis.py::test_a_request_does_not_free_the_lock_of_its_abandoned_thread",
+        "since AnyIO 4.17, a cancelled task abandons its thread only on request. Today's copy makes that request",
+    ),
+];
 
-/// A release, one of its tests, and the reason why that test does not run.
-type Exclusion = (&'static str, &'static str, &'static str);
+/// Some releases, one of their tests, and the reason why that test does not run.
+type Exclusion = (&'static [&'static str], &'static str, &'static str);
 
 /// The name of a suite, and the folder `python` that contains its tests.
 type Suite = (&'static str, PathBuf);
@@ -84,7 +96,7 @@ fn run_suite(
     pytest.arg("--showlocals");
     pytest.args(["-p", "blocked_parent", "-p", "paused_gc", "-p", "repeated_tests", "-p", "small_shm"]);
     pytest.args(newer.iter().map(|(_, folder)| format!("--newer-suite={}/tests", folder.display())));
-    for (_, test, reason) in EXCLUDED.iter().filter(|(release, ..)| release == name) {
+    for (_, test, reason) in EXCLUDED.iter().filter(|(releases, ..)| releases.contains(name)) {
         eprintln!("{test} of {name} is excluded: {reason}");
         pytest.args(["--deselect", test]);
     }
