@@ -18,7 +18,19 @@ from . import _native, _waiting
 from ._errors import Stale
 from ._reports import Event
 
-logger = logging.getLogger("polylock")
+
+class _Logger(logging.LoggerAdapter):  # type: ignore[type-arg]  # Python 3.10 takes no type argument
+    """Reports the exception of a filter or handler, which must not end a thread, a job or the exit."""
+
+    def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
+        try:
+            super().log(level, msg, *args, stacklevel=2, **options)
+        except Exception:
+            with contextlib.suppress(Exception):  # standard error may be closed
+                logging.Handler().handleError(logging.makeLogRecord({"msg": msg, "args": args}))
+
+
+logger = _Logger(logging.getLogger("polylock"))
 
 observers: dict[int, Callable[[Event], object]] = {}
 """The observers, keyed by the number that `connect` has passed to the native client."""
@@ -44,7 +56,7 @@ def forward() -> None:
         with contextlib.suppress(RuntimeError):
             # Under gevent, a `threading.Thread` that ends in a child of `fork` prints a traceback.
             _thread.start_new_thread(_run, (_logs,))
-    if logger.isEnabledFor(logging.DEBUG) != _is_debug:
+    if logger.logger.isEnabledFor(logging.DEBUG) != _is_debug:
         _is_debug = not _is_debug
         _native.Logs.set_debug(_is_debug)
 
@@ -85,7 +97,8 @@ def _run(logs: _native.Logs) -> None:
 
 def _write(logs: _native.Logs) -> None:
     for level, text in logs.take():
-        logger.log(level, "%s", text)
+        with contextlib.suppress(SystemExit):  # a handler cannot end the process from this thread
+            logger.log(level, "%s", text)
 
 
 def _deliver_one(logs: _native.Logs) -> bool:

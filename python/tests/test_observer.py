@@ -61,3 +61,34 @@ def test_the_exit_delivers_the_last_events(redis, name):
         kept = locks.lock(name).acquire()
     """
     assert redis.run_python(source, name) == "acquired\nreleased\n"
+
+
+@pytest.mark.parametrize("kind", ["addFilter", "addHandler"])
+def test_a_broken_log_stops_neither_events_nor_jobs_nor_the_exit(redis, name, kind):
+    source = f"""
+        import contextlib, logging, queue
+        sys.stderr, kinds = sys.stdout, queue.SimpleQueue()
+
+        class Broken(logging.Handler):
+            def filter(self, record):
+                raise LookupError("no request ID")
+
+        def observer(event):
+            kinds.put(event.kind)
+            raise OSError
+
+        logging.getLogger("polylock").{kind}(Broken())
+        locks = polylock.connect(os.environ["POLYLOCK_URL"], observer=observer)
+        for _ in range(2):
+            with contextlib.suppress(polylock.LockLost), locks.lock(name + "/lost", max_hold=0.5) as guard:
+                guard.sleep("1h")
+            while kinds.get(timeout=30) != "lost":
+                pass
+        job = locks.once(name + "/job", per=1)
+        job.repeat(lambda: job.stop() or 1 / 0)
+        logging.getLogger("polylock").setLevel(logging.DEBUG)
+        kept = locks.lock(name, ttl="1h").acquire()
+    """
+    printed = redis.run_python(source, name)
+    assert "--- Logging error ---" in printed and "LookupError: no request ID" in printed
+    assert printed.count("lost the lock") >= 2 and redis.holders(name) == []
