@@ -50,6 +50,20 @@ fn children_outside_the_process_group_die_before_the_lock_is_free() {
     assert!(!runs(command) && !runs(child));
 }
 
+/// Linux cuts this name after 15 bytes, within a character.
+#[test]
+#[cfg_attr(any(not(target_os = "linux"), polylock_portable), ignore = "needs Linux")]
+fn a_child_whose_name_is_not_utf_8_is_stopped() {
+    let dir = TestDir::new();
+    std::os::unix::fs::symlink("/bin/sh", dir.path("выгрузка")).unwrap();
+    let script = "setsid ./выгрузка -c 'echo $$ > child; for n in $(seq 900); do sleep 0.1; done' & wait";
+    let mut run = Process::start(&mut dir.run(&["n", "--", "sh", "-c", script]));
+    let child = pid_in(&dir.path("child"));
+    assert!(runs(child));
+    run.signal(Signal::TERM);
+    assert_eq!((run.code(), runs(child)), (Some(143), false));
+}
+
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn the_command_of_a_stopped_run_is_killed_before_another_starts() {

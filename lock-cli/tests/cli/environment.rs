@@ -133,3 +133,19 @@ fn a_hidden_boot_id_names_the_setting_of_systemd() {
         run.args([env!("CARGO_BIN_EXE_polylock"), "run", "n", "--url", &dir.url(), "true"]).output().unwrap();
     assert!(text(&output.stderr).contains("ProcSubset=pid"), "{output:?}");
 }
+
+/// With `hidepid`, a user cannot see their own process if they may not read its program.
+#[test]
+#[ignore = "needs root and namespaces"]
+fn a_child_that_proc_hides_is_stopped() {
+    let dir = TestDir::new();
+    chown(dir.path(""), Some(4321), None).unwrap();
+    let work = "setsid ./hidden 600 & while [ -e /proc/$!/stat ]; do sleep 0.01; done; kill -0 $! && kill $$";
+    fs::write(dir.path("work"), work).unwrap();
+    let script = "install -m 711 /bin/sleep hidden && install \"$0\" polylock && \
+                  mount -t proc -o hidepid=2 proc /proc && \
+                  setpriv --reuid=4321 --regid=4321 --clear-groups ./polylock run n -- sh work; exit $?";
+    let mut run =
+        Process::start(&mut by(&["unshare", "--mount", "--pid", "--fork", "--kill-child"], &dir, script));
+    assert_eq!(run.code(), Some(143), "{}", run.errors());
+}

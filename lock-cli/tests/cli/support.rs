@@ -238,7 +238,8 @@ fn stat(pid: Pid) -> Vec<String> {
     if !HAS_PROC {
         return words(Command::new("ps").args(["-o", "state=", "-o", "ppid=", "-p", &pid.to_string()]));
     }
-    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).unwrap_or_default();
+    let stat = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let stat = String::from_utf8_lossy(&stat);
     let fields = stat.rsplit_once(')').map(|(_, fields)| fields.split_whitespace().map(str::to_owned));
     fields.into_iter().flatten().collect()
 }

@@ -2,7 +2,7 @@
 
 mod procfs;
 
-use std::{collections::HashMap, fs, io, path::PathBuf};
+use std::{collections::HashMap, io, path::PathBuf};
 
 use rustix::{
     process::{self, DumpableBehavior, Gid, Pid, Signal, Uid},
@@ -45,7 +45,7 @@ pub(crate) fn leave_no_core() {
 
 /// Returns the subset of `signals` that this process ignores. The result is empty without `/proc`.
 pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = procfs::read("self", "status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
     signals.iter().copied().filter(|signal| mask & (1 << (signal.as_raw() - 1)) != 0).collect()
@@ -56,9 +56,13 @@ pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
 /// An error, such as too many open files, does not mean that there are no descendants.
 pub(crate) fn descendants(others: &[Pid]) -> io::Result<Vec<Pid>> {
     let Some(own) = procfs::own_number() else { return Ok(Vec::new()) };
+    // The mount option `hidepid` can hide a descendant. We then find it once we have adopted it.
+    let mut parents: HashMap<_, _> =
+        procfs::children(own).into_iter().map(|child| (child, Some(own))).collect();
+    parents.extend(procfs::all()?.into_iter().map(|(number, stat)| (number, stat.parent)));
     let mut children = HashMap::<_, Vec<Pid>>::new();
-    for (number, stat) in procfs::all()? {
-        children.entry(stat.parent).or_default().push(number);
+    for (number, parent) in parents {
+        children.entry(parent).or_default().push(number);
     }
     let (mut next, mut found) = (vec![own], Vec::new());
     while let Some(parent) = next.pop() {

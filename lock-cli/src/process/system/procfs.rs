@@ -3,7 +3,7 @@
 //! `/proc` uses the process IDs of the namespace in which it was mounted. In a container, that may be an outer
 //! namespace, so translate each ID with [`here`] before passing it to a system call.
 
-use std::{fs, io, sync::LazyLock};
+use std::{fmt::Display, fs, io, sync::LazyLock};
 
 use rustix::{
     io::Errno,
@@ -20,7 +20,7 @@ pub(super) struct Stat {
 
 impl Stat {
     pub(super) fn of(number: Pid) -> Option<Self> {
-        Self::parse(&fs::read_to_string(format!("/proc/{}/stat", number.as_raw_nonzero())).ok()?)
+        Self::parse(&read(number, "stat").ok()?)
     }
 
     /// Parses `1 (name) S parent group session …`, where the name may contain any character.
@@ -30,6 +30,17 @@ impl Stat {
         let mut pid = || fields.next()?.parse().ok().map(|raw: i32| Pid::from_raw(raw.max(0)));
         Some(Self { parent: pid()?, group: pid()?, session: pid()? })
     }
+}
+
+/// Reads a file of a process. It may not be UTF-8, because Linux cuts the name of a process after 15 bytes.
+pub(super) fn read(process: impl Display, file: &str) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read(format!("/proc/{process}/{file}"))?).into_owned())
+}
+
+/// Returns the children of a process's main thread, including those whose own files the system hides.
+pub(super) fn children(number: Pid) -> Vec<Pid> {
+    let list = read(number, &format!("task/{number}/children")).unwrap_or_default();
+    list.split_whitespace().filter_map(|child| Pid::from_raw(child.parse().ok()?)).collect()
 }
 
 /// Returns the ID under which this process appears in `/proc`.
@@ -43,7 +54,7 @@ pub(super) fn all() -> io::Result<Vec<(Pid, Stat)>> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(number) = name.to_str().and_then(|name| Pid::from_raw(name.parse().ok()?)) else { continue };
-        match fs::read_to_string(format!("/proc/{}/stat", number.as_raw_nonzero())) {
+        match read(number, "stat") {
             Ok(line) => found.extend(Stat::parse(&line).map(|stat| (number, stat))),
             Err(error) if lacks_resources(&error) => return Err(error),
             // The process has just ended, or the system hides it.
@@ -72,7 +83,7 @@ pub(super) fn here(number: Pid) -> Option<Pid> {
 
 /// Returns the pids of a process, from the namespace of `/proc` inwards.
 fn pids(number: Pid) -> Option<Vec<Option<Pid>>> {
-    let status = fs::read_to_string(format!("/proc/{}/status", number.as_raw_nonzero())).ok()?;
+    let status = read(number, "status").ok()?;
     let pids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
     Some(pids.split_whitespace().map(|pid| pid.parse().ok().and_then(Pid::from_raw)).collect())
 }
