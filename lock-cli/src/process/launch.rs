@@ -63,6 +63,12 @@ impl Process {
         of_run: &[(&str, String)],
         relay: &Relay,
     ) -> io::Result<()> {
+        // An error from `spawn` would seem to be about COMMAND.
+        let own = Path::new(command.get_program());
+        if own.is_absolute() && !own.exists() {
+            let text = format!("polylock needs {} to start its supervisor, but it is missing", own.display());
+            return Err(io::Error::other(text));
+        }
         command.envs(self.variables.iter()).envs(of_run.iter().cloned());
         if let Some(account) = &self.user {
             other_user::request(

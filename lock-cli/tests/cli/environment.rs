@@ -149,3 +149,15 @@ fn a_child_that_proc_hides_is_stopped() {
         Process::start(&mut by(&["unshare", "--mount", "--pid", "--fork", "--kill-child"], &dir, script));
     assert_eq!(run.code(), Some(143), "{}", run.errors());
 }
+
+#[test]
+#[ignore = "needs namespaces"]
+fn without_proc_the_error_names_proc() {
+    let dir = TestDir::new();
+    // A file lock needs the boot ID.
+    let script = "id=/proc/sys/kernel/random/boot_id; cat $id > id && mount -t tmpfs none /proc && \
+                  install -D id $id && exec \"$0\" run n -- true";
+    let mut run = Process::start(&mut by(&["unshare", "--map-root-user", "--mount"], &dir, script));
+    assert_eq!(run.code(), Some(70), "{}", run.errors());
+    assert!(run.errors().contains("needs /proc/self/exe"), "{}", run.errors());
+}
