@@ -1,14 +1,15 @@
 //! The socket between `polylock run` and its supervisor.
 //!
-//! Sending never blocks: a message that does not fit into the socket's buffer is dropped. The end of the stream tells
-//! each side that the other process has exited.
+//! Once COMMAND has been sent, sending never blocks: a message that does not fit into the socket's buffer is dropped.
+//! The end of the stream tells each side that the other process has exited.
 
 use std::{
-    io::{self, IoSlice, IoSliceMut},
+    ffi::{CString, OsStr, OsString},
+    io::{self, IoSlice, IoSliceMut, Read, Write},
     mem::MaybeUninit,
     os::{
         fd::{AsFd, OwnedFd},
-        unix::net::UnixStream,
+        unix::{ffi::OsStrExt, net::UnixStream},
     },
     time::Duration,
 };
@@ -147,6 +148,27 @@ pub(super) fn receive_first(stream: &UnixStream) -> io::Result<(Order, OwnedFd)>
     let descriptor = descriptor.ok_or_else(|| io::Error::other("polylock is gone"))?;
     fcntl_setfd(&descriptor, FdFlags::CLOEXEC)?;
     Ok((Order::from(u128::from_le_bytes(message)), descriptor))
+}
+
+/// Sends COMMAND, which follows the first order.
+///
+/// COMMAND must not be among the supervisor's arguments, or `pkill -9 -f SCRIPT` would kill the supervisor too.
+pub(super) fn send_command(mut stream: &UnixStream, command: &[OsString]) -> io::Result<()> {
+    let mut words = Vec::new();
+    for word in command {
+        words.extend(CString::new(word.as_bytes())?.as_bytes_with_nul());
+    }
+    stream.write_all(&[&words.len().to_le_bytes()[..], &words].concat())
+}
+
+/// Waits for COMMAND.
+pub(super) fn receive_command(mut stream: &UnixStream) -> io::Result<Vec<OsString>> {
+    let mut length = [0; size_of::<usize>()];
+    stream.read_exact(&mut length)?;
+    let mut words = vec![0; usize::from_le_bytes(length)];
+    stream.read_exact(&mut words)?;
+    words.pop();
+    Ok(words.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).into()).collect())
 }
 
 const LEAVE: u128 = u128::MAX;

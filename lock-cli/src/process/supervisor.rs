@@ -49,7 +49,7 @@ pub(crate) fn start(
 ) -> io::Result<(Link, Pid)> {
     let (ours, theirs) = UnixStream::pair()?;
     let mut supervisor = super::this_binary();
-    supervisor.arg(ARGUMENT).arg(if foreground { shim::FOREGROUND } else { "" }).args(command);
+    supervisor.arg(ARGUMENT).arg(if foreground { shim::FOREGROUND } else { "" });
     prepare(&mut supervisor)?;
     // For another user's command, the supervisor gets its group from `setsid`, which fails in a process that already
     // leads a group.
@@ -66,17 +66,18 @@ pub(crate) fn start(
         Order::Until(deadline),
         input.as_ref().map_or_else(|| stdin.as_fd(), AsFd::as_fd),
     )?;
+    link::send_command(&ours, command)?;
     Ok((Link::new(ours)?, Pid::from_child(&process)))
 }
 
-/// Runs the supervisor, whose arguments are `__supervisor FOREGROUND COMMAND…`.
+/// Runs the supervisor, whose arguments are `__supervisor FOREGROUND`.
 pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
-    let Some(foreground) = args.next() else { return exit::USAGE };
-    let command: Vec<_> = args.collect();
+    let (Some(foreground), None) = (args.next(), args.next()) else { return exit::USAGE };
     let supervise = async {
         other_user::leave_terminal()?;
         let stream = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let (first, stdin) = link::receive_first(&stream)?;
+        let command = link::receive_command(&stream)?;
         let mut link = Link::new(stream)?;
         let Some(deadline) = wait_for_the_lock(&mut link, first).await else { return Ok(()) };
         match Supervisor::start(deadline, stdin, &foreground, &command) {

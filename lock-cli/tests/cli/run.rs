@@ -119,6 +119,17 @@ fn invalid_arguments_are_usage_errors_that_name_the_cause() {
     }
 }
 
+/// `pkill -9 -f SCRIPT` must spare the supervisor, which then stops the script's children.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn the_command_gets_all_its_arguments_although_the_supervisor_shows_none() {
+    let (dir, long) = (TestDir::new(), "x".repeat(100_000));
+    let script = "cat /proc/$PPID/cmdline > shown; for word; do echo ${#word}; done";
+    let arguments = ["n", "--", "sh", "-c", script, "import.sh", "", &long, &long, &long, ""];
+    assert_eq!(text(&dir.run(&arguments).output().unwrap().stdout), "0\n100000\n100000\n100000\n0\n");
+    assert!(dir.read("shown").contains("__supervisor") && !dir.read("shown").contains("import.sh"));
+}
+
 /// With flock(1), root's cron and a user's shell would exclude each other.
 #[test]
 fn a_path_as_the_name_of_a_private_lock_is_warned_of() {
