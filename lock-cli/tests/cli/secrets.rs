@@ -46,8 +46,9 @@ fn a_polylock_inside_command_stops_at_a_withheld_url_and_goes_on_with_a_url_file
     assert_eq!(output.status.code(), Some(64));
     assert!(text(&output.stderr).contains("POLYLOCK_URL_FILE"), "{output:?}");
 
-    let mut outer = polylock();
-    outer.args(["run", "outer", "--", "sh", "-c", &inner]).env("POLYLOCK_URL_FILE", dir.path("url"));
+    let mut outer = run_at(&url, &dir.path(""), &["outer", "--", "sh", "-c", &inner]);
+    assert_eq!(text(&outer.env("POLYLOCK_URL_FILE", dir.path("url")).output().unwrap().stdout), "whole\n");
+    outer.env_remove("POLYLOCK_URL");
     assert_eq!(text(&outer.output().unwrap().stdout), "whole\n");
 }
 
