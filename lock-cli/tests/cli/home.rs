@@ -18,6 +18,20 @@ fn run_in_home(dir: &TestDir, modes: [u32; 2]) -> Output {
 }
 
 #[test]
+fn a_run_under_sudo_warns_if_it_falls_back_to_local_locks() {
+    let dir = TestDir::new();
+    let warns = |flag: &str, variable: &str| {
+        let mut run = polylock();
+        run.args(["run", "n", flag, "--", "true"]).env("HOME", dir.path("")).env(variable, "me");
+        let output = run.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr).contains("sudo does not pass on POLYLOCK_URL")
+    };
+    assert!(warns("-n", "SUDO_USER") && !warns("-n", "USER"));
+    assert!(!warns("--local", "SUDO_USER") && !warns(&format!("--url={}", dir.url()), "SUDO_USER"));
+}
+
+#[test]
 fn any_mode_works_below_a_private_home() {
     for mode in [0o2775, 0o775, 0o777] {
         let dir = TestDir::new();
