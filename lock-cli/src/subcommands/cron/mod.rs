@@ -77,6 +77,11 @@ async fn connect(what: &Cron) -> Result<Server, Failure> {
 }
 
 fn read_again(what: &Cron) -> Option<Crontab> {
+    // A pipe would now be empty.
+    if what.file.exists() && !what.file.is_file() {
+        exit::complain(&format!("the jobs stay as they were: {} is not a regular file", what.file.display()));
+        return None;
+    }
     let crontab =
         crontab::read(what).map_err(|failure| failure.after("the jobs stay as they were").report()).ok()?;
     exit::inform(&format!("read {} again; number of jobs: {}", what.file.display(), crontab.jobs.len()));

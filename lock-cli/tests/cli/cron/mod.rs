@@ -92,6 +92,20 @@ fn a_reload_that_drops_a_name_says_how_to_retire_it() {
 }
 
 #[test]
+fn hup_keeps_the_jobs_of_a_crontab_from_a_pipe() {
+    let dir = TestDir::new();
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    std::io::Write::write_all(&mut writer, b"* * * * * * echo ran").unwrap();
+    drop(writer);
+    let replica = start(polylock().args(["cron", "/dev/stdin", "--url", &dir.url()]).stdin(reader), &dir);
+    wait_for(&dir, "out", "ran");
+    replica.signal(Signal::HUP);
+    wait_for(&dir, "err", "the jobs stay as they were");
+    let before = dir.read("out").lines().count();
+    until("the job goes on", || dir.read("out").lines().count() > before + 1);
+}
+
+#[test]
 fn check_reads_a_file_however_it_was_saved_and_needs_no_server() {
     let dir = TestDir::new();
     let check = |bytes: &[u8]| {
