@@ -2,6 +2,7 @@
 
 use std::{
     io::{self, Write},
+    os::fd::AsFd,
     sync::{
         OnceLock,
         mpsc::{SyncSender, sync_channel},
@@ -11,6 +12,7 @@ use std::{
 };
 
 use nix::sys::signal::{SigSet, Signal};
+use rustix::io::Errno;
 use tokio::sync::Mutex;
 
 /// The number of messages that can wait for a slow reader. Further messages are dropped.
@@ -68,7 +70,20 @@ pub(crate) fn write_in_turn(line: &[u8]) -> io::Result<()> {
     // not fair.
     static TURN: Mutex<()> = Mutex::const_new(());
     let _turn = TURN.blocking_lock();
-    io::stderr().write_all(line)
+    write_all(io::stderr(), line)
+}
+
+/// Writes all bytes, and waits for room even if another process has made the stream non-blocking.
+pub(crate) fn write_all(stream: impl AsFd, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match rustix::io::write(&stream, bytes) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(length) => bytes = &bytes[length..],
+            Err(Errno::AGAIN | Errno::INTR) => thread::sleep(Duration::from_millis(5)),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 /// Queues text for standard error, without escaping it.

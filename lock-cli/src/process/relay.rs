@@ -8,7 +8,7 @@
 use std::{
     collections::VecDeque,
     fs::File,
-    io::{self, PipeWriter, Write},
+    io::{self, PipeWriter},
     os::{
         fd::{AsFd, BorrowedFd},
         unix::fs::MetadataExt,
@@ -65,10 +65,22 @@ pub(crate) struct Relay {
     ended: CancellationToken,
 }
 
-/// Waits until the output of all commands has been written.
+/// Waits until the output of all commands has been written, and warns if a slow reader makes us drop some of it.
+///
+/// A process that a job has left in the background keeps its pipes open, so a second with empty queues ends the wait too.
 pub(crate) async fn output_copied() {
+    let is_idle = || [&STDOUT, &STDERR].iter().all(|stream| stream.room.available_permits() == QUEUE);
     PENDING.close();
-    PENDING.wait().await;
+    for _ in 0..AFTER_THE_END.as_secs() {
+        let was_idle = is_idle();
+        if tokio::time::timeout(Duration::from_secs(1), PENDING.wait()).await.is_ok() || was_idle && is_idle()
+        {
+            return;
+        }
+    }
+    if !is_idle() {
+        exit::complain("the output of polylock is not read fast enough; the last lines are dropped");
+    }
 }
 
 impl Relay {
@@ -183,9 +195,14 @@ impl Stream {
         }
         let (queue, lines): (Queue, _) = mpsc::channel();
         thread::Builder::new().name("output".into()).spawn(move || {
+            let mut has_warned = false;
             for (line, _place, _pending) in lines {
-                // Ignore write errors, so that a closed stream does not make a job fail.
-                let _ = (self.write)(&line);
+                // Go on after an error, so that a closed stream or a full disk does not make a job fail.
+                if let Err(error) = (self.write)(&line)
+                    && !std::mem::replace(&mut has_warned, true)
+                {
+                    exit::complain(&format!("the output of jobs cannot be written, and is dropped: {error}"));
+                }
             }
         })?;
         Ok(self.queue.get_or_init(|| queue).clone())
@@ -198,7 +215,7 @@ fn write_to_stdout(line: &[u8]) -> io::Result<()> {
     static IS_STDERR: LazyLock<bool> = LazyLock::new(|| {
         identity(io::stdout().as_fd()).is_some_and(|stdout| Some(stdout) == identity(io::stderr().as_fd()))
     });
-    if *IS_STDERR { stderr::write_in_turn(line) } else { io::stdout().write_all(line) }
+    if *IS_STDERR { stderr::write_in_turn(line) } else { stderr::write_all(io::stdout(), line) }
 }
 
 fn identity(stream: BorrowedFd<'_>) -> Option<(u64, u64)> {

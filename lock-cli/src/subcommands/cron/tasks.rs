@@ -26,10 +26,6 @@ use crate::{
 /// How long to wait before retrying a job that the server has refused, or restarting a job whose loop has failed.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// How long the exit waits for output. The wait is limited because a process that a job has left in the background
-/// keeps its pipes open.
-const LAST_OUTPUT: Duration = Duration::from_secs(1);
-
 pub(super) struct Tasks {
     server: Arc<Server>,
     replica: Arc<Replica>,
@@ -91,7 +87,7 @@ impl Tasks {
             }
         }
         self.server.close().await;
-        let _ = tokio::time::timeout(LAST_OUTPUT, process::output_copied()).await;
+        process::output_copied().await;
     }
 }
 

@@ -10,6 +10,7 @@ mod http;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod load;
 mod metrics;
+mod output;
 mod timing;
 #[cfg(all(target_os = "linux", not(polylock_portable)))]
 mod users;
