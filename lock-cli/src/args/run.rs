@@ -129,7 +129,10 @@ pub(crate) struct Run {
     /// the lock becomes free after the ttl plus the grace period, or somewhat later on ZooKeeper.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) ttl: Option<Duration>,
-    /// How long COMMAND has to stop after the lock is lost [default: a tenth of the ttl]
+    /// Time for COMMAND to stop after a lost lock, --timeout or --drain [default: a tenth of the ttl]
+    ///
+    /// Whatever still runs after three quarters of this time is killed. The same limit applies to the processes that
+    /// COMMAND leaves behind when a signal ends it, such as the programs inside `sh -c`.
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = HOLD)]
     pub(crate) grace: Option<Duration>,
     /// Stop COMMAND if it runs longer than this, and exit with 124; 0 means no limit

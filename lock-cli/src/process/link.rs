@@ -68,6 +68,8 @@ pub(crate) enum Event {
     Ended(Exit),
     /// The last deadline that the supervisor received has passed, so the supervisor is terminating COMMAND.
     Overdue,
+    /// Processes have outlasted their time to stop, so the supervisor is killing them.
+    Killing,
     /// All processes that must end with the lock have ended. This is the last event, unless the supervisor is killed.
     Done,
 }
@@ -210,6 +212,7 @@ impl From<Event> for u128 {
             Event::Overdue => (5, 0),
             Event::Done => (6, 0),
             Event::Interrupted(signal) => (7, signal.as_raw()),
+            Event::Killing => (8, 0),
         };
         kind << 32 | Self::from(value.unsigned_abs())
     }
@@ -227,6 +230,7 @@ impl Event {
             5 => Some(Self::Overdue),
             6 => Some(Self::Done),
             7 => Signal::from_named_raw(value).map(Self::Interrupted),
+            8 => Some(Self::Killing),
             _ => None,
         }
     }
@@ -252,6 +256,7 @@ mod tests {
             Event::Ended(Exit::Code(255)),
             Event::Ended(Exit::Signal(15)),
             Event::Overdue,
+            Event::Killing,
             Event::Done,
         ] {
             assert_eq!(Event::read(event.into()), Some(event));

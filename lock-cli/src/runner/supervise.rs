@@ -2,6 +2,7 @@
 
 use std::{future::pending, os::fd::OwnedFd, pin::pin, process::Command, time::Duration};
 
+use futures_util::FutureExt;
 use polylock::{
     Ended, Guard, Loss,
     backend::{Clock, Moment, SystemClock},
@@ -29,6 +30,9 @@ use crate::{
 
 /// The deadline of a command that holds no lock is always this far away.
 const UNLIMITED: Duration = Duration::from_hours(365 * 24);
+
+/// How long KILL may have no effect before polylock says so.
+const TO_DIE: Duration = Duration::from_secs(2);
 
 /// Limits how many commands are starting at once, because spawning a process blocks the thread that also reads the
 /// server's answers.
@@ -91,6 +95,21 @@ impl<'a> Run<'a> {
             Some(guard) => guard.ended().await,
             None => pending().await,
         }
+    }
+
+    /// Waits until the killed processes are gone. Warns and returns `false` if that takes long.
+    async fn await_kill(&self, kill: impl Future<Output = ()>) -> bool {
+        let mut kill = pin!(kill);
+        let is_prompt = tokio::time::timeout(TO_DIE, &mut kill).await.is_ok();
+        if !is_prompt {
+            exit::complain(&format!(
+                "{:?}: COMMAND cannot be stopped, so polylock waits for it. It may run as another user, or be stuck \
+                 in the kernel",
+                self.name
+            ));
+            kill.await;
+        }
+        is_prompt
     }
 }
 
@@ -213,14 +232,14 @@ impl<'a> Running<'a> {
                         let end = self.exited(exit, end_request).await;
                         return Ok(if run.is_lost() { End::Lost(ended.await) } else { end });
                     }
-                    Some(Event::Overdue | Event::Done) => {
+                    Some(Event::Overdue | Event::Killing | Event::Done) => {
                         self.end(self.deadline.until.min(self.clock.now())).await;
                         // Report a loss even if the guard still holds the lock, which happens if the last renewal
                         // reached the supervisor too late.
                         return Ok(End::Lost(if run.is_lost() { ended.await } else { Ended::Lost(Loss::Expired) }));
                     }
                     None => {
-                        self.tree.kill().await;
+                        run.await_kill(self.tree.kill()).await;
                         let text = "the process that supervises COMMAND was killed, and so was COMMAND";
                         return Err(Failure::new(INTERNAL, text));
                     }
@@ -307,20 +326,36 @@ impl<'a> Running<'a> {
         self.turn = None;
         let deadline = Deadline::new(since, self.run.grace);
         self.supervisor.send(Order::Until(deadline));
-        loop {
+        let mut is_killed = false;
+        let is_done = loop {
             tokio::select! {
                 event = self.supervisor.event() => match event {
-                    // Return without killing the tree. If a shell has run `exec polylock run`, the tree also contains
-                    // that shell's orphans.
-                    Some(Event::Done) => return,
+                    Some(Event::Done) => break true,
                     Some(Event::Started(group)) => self.tree.group = Some(group),
-                    Some(_) => {}
-                    None => break,
+                    Some(event) => is_killed |= event == Event::Killing,
+                    None => break false,
                 },
-                () = self.clock.sleep_until(deadline.kill) => break,
+                () = self.clock.sleep_until(deadline.kill) => {
+                    is_killed |= self.tree.has_more_than(self.supervisor_pid);
+                    break false;
+                }
                 signal = self.signals.next() => self.pass_on(signal),
             }
+        };
+        // Kill the tree only if we must. If a shell has run `exec polylock run`, it also contains that shell's orphans.
+        if !is_done && !self.run.await_kill(self.tree.kill_including(self.supervisor_pid)).await {
+            return;
         }
-        self.tree.kill_including(self.supervisor_pid).await;
+        // The supervisor has the same deadline, so it may have been faster than we were.
+        tokio::task::yield_now().await;
+        let mut unread = std::iter::from_fn(|| self.supervisor.event().now_or_never()?);
+        if is_killed || unread.any(|event| event == Event::Killing) {
+            exit::complain(&format!(
+                "{:?}: COMMAND or a process that it started did not stop within {:.2?}, and was killed. To allow \
+                 more time, raise --grace or the URL's `grace`",
+                self.run.name,
+                deadline.kill.saturating_since(since)
+            ));
+        }
     }
 }

@@ -161,3 +161,19 @@ fn without_proc_the_error_names_proc() {
     assert_eq!(run.code(), Some(70), "{}", run.errors());
     assert!(run.errors().contains("needs /proc/self/exe"), "{}", run.errors());
 }
+
+/// Root without the capability `KILL` stands for a user who runs `sudo` under the lock.
+#[test]
+#[ignore = "needs root"]
+fn a_command_that_cannot_be_killed_is_reported_once() {
+    let dir = TestDir::new();
+    let script = "exec \"$0\" run n --grace=100ms -- \
+                  sh -c 'setpriv --reuid=4321 sh -c \"echo \\$\\$; exec sleep 90\" > pid; true'";
+    let mut run =
+        Process::start(&mut by(&["setpriv", "--bounding-set=-kill", "--inh-caps=-kill"], &dir, script));
+    let child = pid_in(&dir.path("pid"));
+    run.signal(Signal::TERM);
+    run.says("cannot be stopped");
+    kill_process(child, Signal::KILL).unwrap();
+    assert_eq!((run.code(), run.errors().lines().count()), (Some(143), 1), "{}", run.errors());
+}

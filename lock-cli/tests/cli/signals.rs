@@ -71,6 +71,19 @@ fn a_child_that_ignores_the_signal_is_killed_within_the_grace() {
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
     assert!(!runs(child));
+    assert!(run.errors().contains("within 375.00ms, and was killed. To allow more time, raise --grace"));
+}
+
+#[test]
+fn a_timeout_reports_a_kill_only_if_it_needed_one() {
+    for (trap, grace, kills) in [("", "1m", 0), ("trap '' TERM;", "100ms", 1)] {
+        let dir = TestDir::new();
+        // Ignore TERM from the start, because the timeout may come before COMMAND could set a trap.
+        let mut shell = std::process::Command::new("sh");
+        shell.arg("-c").arg(format!("{trap} exec \"$0\" run n --timeout=10ms --grace={grace} -- sleep 600"));
+        let mut run = Process::start(shell.arg(polylock().get_program()).env("POLYLOCK_URL", dir.url()));
+        assert_eq!((run.code(), run.errors().matches("--grace").count()), (Some(124), kills));
+    }
 }
 
 #[test]
