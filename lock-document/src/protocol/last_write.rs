@@ -11,6 +11,10 @@ use crate::{Change, Document, Version};
 /// What this process knows of a claim's last write.
 #[derive(Debug)]
 pub(crate) enum LastWrite {
+    /// This process has handled the claim from its first request on, and has sent no grant. A release needs no request.
+    ///
+    /// A missing entry does not prove the same, because another client may have sent the grant (law 1).
+    Nothing,
     /// A grant was sent but not answered, and may still replace this version. A release must invalidate the version, or
     /// the grant could take effect afterwards (law 7).
     Unanswered(Version),
@@ -70,7 +74,7 @@ impl Protocol {
     pub(crate) fn last_lease(&self, claim: &Claim) -> Option<Lease> {
         match self.last_writes.lock().get(&key(claim), self.clock.now())? {
             LastWrite::Held(held) => Some(held.lease),
-            LastWrite::Unanswered(_) => None,
+            LastWrite::Nothing | LastWrite::Unanswered(_) => None,
         }
     }
 
@@ -81,6 +85,11 @@ impl Protocol {
         let LastWrite::Held(held) = last_writes.get(&key(claim), now)? else { return None };
         (Some(held.lease) != before && now < held.lease.end() && !held.document.is_evicted())
             .then(|| (held.version.clone(), held.document.clone()))
+    }
+
+    /// Returns `true` if it is certain that no grant for this claim was ever sent.
+    pub(crate) fn has_sent_no_grant(&self, claim: &Claim) -> bool {
+        matches!(self.last_writes.lock().get(&key(claim), self.clock.now()), Some(LastWrite::Nothing))
     }
 
     /// Returns `true` if a grant for this claim was sent but not answered, and could still replace this version.

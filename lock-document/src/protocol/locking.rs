@@ -16,6 +16,9 @@ use crate::{Change, Document, Holder, Version};
 
 impl Protocol {
     pub(crate) async fn acquire(self: &Arc<Self>, claim: &Claim) -> Result<Attempt> {
+        if claim.fresh {
+            self.remember(claim, LastWrite::Nothing);
+        }
         let (mut known, mut last_token) = (self.state_after_release(claim).await, 0);
         for conflicts in 0..TRIES {
             let state = match known.take() {
@@ -116,6 +119,8 @@ impl Protocol {
     async fn try_release(&self, claim: &Claim, sent: &mut Option<String>) -> Result<Option<Release>> {
         let (version, mut document, answer) = match self.take_held(claim) {
             Some(held) => (held.version, held.document, Release::Removed),
+            // Send no read, because a store that has throttled the acquire would get it again for a whole lease.
+            None if self.has_sent_no_grant(claim) => return Ok(Some(Release::Absent)),
             None => match self.read(&claim.name).await? {
                 Some(state) if state.document.holder().is_some_and(|holder| holder.owner == claim.owner) => {
                     let answer = if state.taken.is_some() { Release::Removed } else { Release::Absent };

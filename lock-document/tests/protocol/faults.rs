@@ -20,7 +20,7 @@ async fn a_grant_that_arrives_after_the_release_takes_no_lock() {
         }
         let client = store.client();
         store.fail(WriteFault::Delayed);
-        client.acquire(&late).await.unwrap_err();
+        client.acquire(&late.clone().fresh(true)).await.unwrap_err();
         // Neither a refused write nor a conflict proves that the delayed grant can no longer take effect.
         store.fail(WriteFault::Denied);
         client.acquire(&late).await.unwrap_err();
@@ -31,14 +31,31 @@ async fn a_grant_that_arrives_after_the_release_takes_no_lock() {
     }
 }
 
+/// Only the client that has seen a claim's first request knows that no grant was sent, and can skip the release's read.
 #[tokio::test]
 async fn a_create_that_arrives_after_the_release_takes_no_lock() {
-    let (store, late) = (MemoryStore::new(SECOND), claim());
+    for (is_fresh, is_same_client, reads) in [(true, true, 0), (false, true, 1), (true, false, 1)] {
+        let (store, late) = (MemoryStore::new(SECOND), claim().fresh(is_fresh));
+        let client = store.client();
+        store.fail(WriteFault::Delayed);
+        client.acquire(&late).await.unwrap_err();
+        store.requests();
+        let client = if is_same_client { client } else { store.client() };
+        assert_eq!((client.release(&late).await.unwrap(), store.requests()), (Release::Absent, reads));
+        assert!(store.deliver());
+        held(&store.client(), &claim()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_claim_whose_first_request_wrote_nothing_is_released_after_a_later_grant() {
+    let (store, own) = (MemoryStore::new(SECOND), claim());
     let client = store.client();
-    store.fail(WriteFault::Delayed);
-    client.acquire(&late).await.unwrap_err();
-    assert_eq!(client.release(&late).await.unwrap(), Release::Absent);
-    assert!(store.deliver());
+    store.fail(WriteFault::LostReply);
+    client.acquire(&own.clone().fresh(true)).await.unwrap_err();
+    store.fail(WriteFault::LostReply);
+    client.acquire(&own).await.unwrap_err();
+    assert_eq!(client.release(&own).await.unwrap(), Release::Removed);
     held(&store.client(), &claim()).await;
 }
 

@@ -8,13 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lock_conformance::{Server, servers::Minio};
+use lock_conformance::{Server, servers::Minio, support::until};
 use lock_core::{
     __private::retry_after,
     ErrorKind, Locks, Options,
     backend::Backend,
     recipes::{Once, Slot},
 };
+use tokio::task::JoinSet;
 
 use crate::support::{LONG, assert_says, claim, connect, probed, refusal, relay, stub};
 
@@ -45,6 +46,37 @@ async fn lasting_throttling_makes_a_waiter_pause() {
     let error = connect(&url).await.unwrap().acquire(&claim("a", LONG)).await.unwrap_err();
     assert_says(&error, ErrorKind::Unavailable, "SlowDown");
     assert!(retry_after(&error).is_some());
+}
+
+/// A release that read the lock would be throttled too, and repeated for a whole lease.
+#[tokio::test]
+async fn failed_tries_and_short_waits_send_no_releases_to_a_throttling_store() {
+    const TRIES: usize = 60;
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = requests.clone();
+    let url = stub(move |request| {
+        probed(request).unwrap_or_else(|| {
+            counted.fetch_add(1, SeqCst);
+            refusal(503, "SlowDown")
+        })
+    });
+    let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
+    let locks = Locks::with_options(connect(&url).await.unwrap(), options).unwrap();
+    let ask = |number: usize| {
+        let lock = locks.lock(number.to_string()).unwrap();
+        async move {
+            match number % 2 {
+                0 => lock.try_acquire().await,
+                _ => lock.acquire_within(Duration::from_millis(1)).await,
+            }
+        }
+    };
+    for answer in (0..TRIES).map(ask).collect::<JoinSet<_>>().join_all().await {
+        assert_says(&answer.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
+    }
+    until("the releases", || locks.statistics().releasing == 0).await;
+    // The backend repeats the first read of a claim four times.
+    assert_eq!((requests.load(SeqCst), locks.statistics().release.errors), (5 * TRIES, 0));
 }
 
 /// Under a rate limit, reads that are retried at two levels would leave no capacity for the writes.
