@@ -7,7 +7,6 @@ use super::{
     cleanup::ReleaseOnDrop,
     close_called, closed,
     local_queue::{Head, Ticket},
-    owned_task::OwnedTask,
     waiting::{Next, Pause, Waiter},
 };
 use crate::{
@@ -133,7 +132,7 @@ impl Engine {
     /// Continues the wait in a separate task, because a queued claim must be kept alive even if the caller stops
     /// polling its future. Dropping that future drops the waiter, and so releases the claim.
     async fn wait_in_a_task(&self, waiter: Waiter, pause: Pause) -> Result<Option<HeldLock>> {
-        let lock = OwnedTask::spawn(waiter.run(pause), self.callers_runtime()).await??;
+        let lock = self.run_in_a_task(waiter.run(pause)).await??;
         if let Some(lock) = &lock {
             lock.accept();
         }

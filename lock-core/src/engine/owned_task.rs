@@ -1,58 +1,124 @@
+//! Runs a wait in a task of the application's runtime, so that it continues while its caller is busy or blocked.
+//!
+//! A `current_thread` runtime runs its tasks only while a thread drives it. If the locks were opened on such a runtime,
+//! a caller on another runtime therefore stands in for the task, and polls the wait whenever the task does not. The task
+//! has priority, because a backend sets its timers on the runtime that polls it, and the caller may block its own next.
+
 use std::{
-    future::poll_fn,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
+    convert::Infallible,
+    future::{pending, poll_fn},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Wake},
+    time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
 use tokio::{
     runtime::{Handle, TryCurrentError},
-    task::JoinHandle,
+    sync::oneshot,
+    task::{JoinHandle, unconstrained},
 };
 
-use crate::{Error, ErrorKind, Result, backend::Mutex};
+use super::Engine;
+use crate::{
+    Error, ErrorKind, Result,
+    backend::{Moment, Mutex},
+};
+
+/// How long the application's runtime may leave a woken task waiting before callers stand in for their tasks.
+const STAND_IN_AFTER: Duration = Duration::from_millis(20);
+
+/// When a caller first found its task waiting to be polled. Each poll by any of the engine's tasks clears this.
+pub(super) type IdleSince = Arc<Mutex<Option<Moment>>>;
 
 /// A task whose future is dropped together with this handle.
 ///
 /// Aborting an ordinary task leaves the drop to its runtime. That can take arbitrarily long, because Tokio schedules the
 /// aborted task on the current worker, which the caller may block next.
-pub(super) struct OwnedTask<T> {
-    task: JoinHandle<T>,
-    future: Slot<T>,
-    runtime: Handle,
+struct OwnedTask<'a> {
+    engine: &'a Engine,
+    task: JoinHandle<()>,
+    slot: Weak<Slot>,
+    /// The slot, if the caller may poll it. Only then does the future outlive the task's runtime.
+    shared: Option<Arc<Slot>>,
 }
 
-/// The place where the future rests between two polls. The handle and the task each have a reference, and whichever is
-/// dropped first drops the future.
-struct Slot<T>(Arc<Mutex<Option<BoxFuture<'static, T>>>>);
-
-impl<T: Send + 'static> OwnedTask<T> {
-    pub(super) fn spawn(future: impl Future<Output = T> + Send + 'static, runtime: Handle) -> Self {
-        let future = Slot(Arc::new(Mutex::new(Some(Box::pin(future)))));
-        let slot = Slot(future.0.clone());
-        Self { task: runtime.spawn(poll_fn(move |context| slot.poll(context))), future, runtime }
-    }
+/// The place where the future rests between two polls.
+struct Slot {
+    future: Mutex<Option<BoxFuture<'static, ()>>>,
+    wakers: Arc<Wakers>,
 }
 
-impl<T> Future for OwnedTask<T> {
-    type Output = Result<T>;
+/// The future's waker, which wakes both the task and a caller that stands in for it.
+#[derive(Default)]
+struct Wakers {
+    /// Whether the future has been polled since it was last woken.
+    is_polled: AtomicBool,
+    task: AtomicWaker,
+    caller: AtomicWaker,
+}
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+impl Engine {
+    /// Runs `future` in a task, and returns its output. Dropping the result drops `future`.
+    pub(super) fn run_in_a_task<T: Send + 'static>(
+        &self,
+        future: impl Future<Output = T> + Send + 'static,
+    ) -> impl Future<Output = Result<T>> {
+        let (sender, output) = oneshot::channel();
+        let task = OwnedTask::spawn(self, Box::pin(future.map(|output| drop(sender.send(output)))));
         let gone = |_| Error::new(ErrorKind::NoRuntime, "the runtime on which the wait began has shut down");
-        Pin::new(&mut self.task).poll(context).map_err(gone)
+        // Ignore Tokio's budget, which a caller inside `futures::executor::block_on` can never refill.
+        unconstrained(async move {
+            tokio::select! {
+                biased;
+                output = output => output.map_err(gone),
+                never = task.stand_in() => match never {},
+            }
+        })
     }
 }
 
-impl<T> Drop for OwnedTask<T> {
+impl<'a> OwnedTask<'a> {
+    fn spawn(engine: &'a Engine, future: BoxFuture<'static, ()>) -> Self {
+        let own = Arc::new(Slot { future: Mutex::new(Some(future)), wakers: Arc::default() });
+        let shared = (engine.callers_runtime().id() != engine.application.id()).then(|| own.clone());
+        let (slot, idle_since) = (Arc::downgrade(&own), engine.idle_since.clone());
+        let task = engine.application.spawn(poll_fn(move |context| {
+            own.wakers.task.register(context.waker());
+            let poll = own.poll();
+            *idle_since.lock() = None;
+            poll
+        }));
+        Self { engine, task, slot, shared }
+    }
+
+    /// Polls the future whenever it is woken while the task's runtime seems to be idle, if the caller may do so.
+    async fn stand_in(&self) -> Infallible {
+        let (Some(slot), engine) = (&self.shared, self.engine) else { return pending().await };
+        loop {
+            poll_fn(|context| slot.poll_woken(context)).await;
+            let since = *engine.idle_since.lock().get_or_insert_with(|| engine.now());
+            if engine.now() < since + STAND_IN_AFTER {
+                engine.requests.clock.sleep_until(since + STAND_IN_AFTER).await;
+            } else {
+                let _ = slot.poll();
+            }
+        }
+    }
+}
+
+impl Drop for OwnedTask<'_> {
     fn drop(&mut self) {
         // If another thread is polling the future, that thread drops the aborted task right after the poll.
         self.task.abort();
-        let Some(future) = self.future.take() else { return };
+        let Some(future) = self.slot.upgrade().and_then(|slot| slot.future.lock().take()) else { return };
         // A backend's destructors may need a runtime.
         let current = Handle::try_current();
-        let _inside =
-            current.as_ref().is_err_and(TryCurrentError::is_missing_context).then(|| self.runtime.enter());
+        let has_no_runtime = current.as_ref().is_err_and(TryCurrentError::is_missing_context);
+        let _inside = has_no_runtime.then(|| self.engine.application.enter());
         drop(future);
         // That drop has woken the next task in the local queue. Tokio keeps the task that was woken last for this
         // worker alone, so give that place to an empty task.
@@ -62,24 +128,35 @@ impl<T> Drop for OwnedTask<T> {
     }
 }
 
-impl<T> Slot<T> {
-    fn take(&self) -> Option<BoxFuture<'static, T>> {
-        self.0.lock().take()
-    }
-
-    /// Polls the future without holding the mutex, so that dropping the handle never blocks.
-    fn poll(&self, context: &mut Context<'_>) -> Poll<T> {
-        let Some(mut future) = self.take() else { return Poll::Pending };
-        let poll = future.as_mut().poll(context);
+impl Slot {
+    /// Polls the future without holding the mutex, so that neither the other side nor dropping the handle blocks.
+    fn poll(&self) -> Poll<()> {
+        let Some(mut future) = self.future.lock().take() else { return Poll::Pending };
+        self.wakers.is_polled.store(true, SeqCst);
+        let waker = self.wakers.clone().into();
+        let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
         if poll.is_pending() {
-            *self.0.lock() = Some(future);
+            *self.future.lock() = Some(future);
+            // Repeat a wake that came during the poll, because the other side may have found the slot empty.
+            if !self.wakers.is_polled.load(SeqCst) {
+                waker.wake();
+            }
         }
         poll
     }
+
+    /// Returns `Ready` if the future has been woken, and the task is not polling it.
+    fn poll_woken(&self, context: &Context<'_>) -> Poll<()> {
+        self.wakers.caller.register(context.waker());
+        let is_woken = !self.wakers.is_polled.load(SeqCst) && self.future.lock().is_some();
+        if is_woken { Poll::Ready(()) } else { Poll::Pending }
+    }
 }
 
-impl<T> Drop for Slot<T> {
-    fn drop(&mut self) {
-        drop(self.take());
+impl Wake for Wakers {
+    fn wake(self: Arc<Self>) {
+        self.is_polled.store(false, SeqCst);
+        self.task.wake();
+        self.caller.wake();
     }
 }

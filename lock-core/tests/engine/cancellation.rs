@@ -8,7 +8,6 @@ use std::{
 };
 
 use lock_core::{Guard, Lock, Locks, Result, memory::Memory};
-use tokio::runtime::Builder;
 
 use crate::support::faulty::{Injection, RequestKind};
 use crate::support::{World, millis, secs};
@@ -159,29 +158,6 @@ async fn a_dropped_wait_leaves_before_its_task_runs_again() {
         tokio::time::sleep(secs(60)).await;
         assert_eq!(script.calls(RequestKind::Acquire), 2);
     }
-}
-
-#[test]
-fn a_wait_does_not_need_the_runtime_that_opened_the_locks() {
-    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
-    let idle = runtime();
-    let lock = idle.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
-    runtime().block_on(async {
-        let _held = lock.acquire().await.unwrap();
-        let waited = tokio::time::timeout(secs(30), lock.acquire_within(millis(20))).await;
-        assert!(waited.expect("the wait has outlasted its timeout").unwrap().is_none());
-    });
-}
-
-#[test]
-fn a_wait_stays_on_a_runtime_with_workers_because_the_callers_runtime_may_be_idle() {
-    let opener = tokio::runtime::Runtime::new().unwrap();
-    let lock = opener.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
-    let _held = opener.block_on(lock.acquire()).unwrap();
-    let (idle, (sender, waited)) = (Builder::new_current_thread().build().unwrap(), mpsc::channel());
-    let caller = idle.handle().clone();
-    std::thread::spawn(move || sender.send(caller.block_on(lock.acquire_within(millis(20)))));
-    assert!(waited.recv_timeout(secs(30)).expect("the wait has outlasted its timeout").unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -27,6 +27,7 @@ mod paused_time;
 mod readers;
 mod recipes;
 mod run_within;
+mod runtimes;
 mod shutdown;
 mod support;
 mod throttling;
