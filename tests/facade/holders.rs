@@ -10,7 +10,7 @@ use std::{
 };
 
 use polylock::{
-    Locks, Name, Options, Result,
+    Ended, Locks, Loss, Name, Options, Result,
     backend::{BackgroundThread, memory::Memory},
     blocking::GuardExt,
     recipes::{Election, Once, Slot},
@@ -188,6 +188,34 @@ fn work_stops_although_the_log_blocks_the_background_thread() {
     wait_until("a lost lock stays taken", || holders().all(|holder| holder.store.lock_count() == 0));
     wait_until("a warning is missing", || WAYS.iter().all(|(way, _)| warnings(way) >= 4));
     assert_eq!(WAYS.map(|(way, _)| warnings(way)), [4; WAYS.len()]);
+}
+
+/// A program that logs to stdout and holds `stdout().lock()` blocks its own log, but may still log itself.
+#[test]
+fn a_release_after_a_loss_does_not_wait_for_the_thread_that_logs_it() {
+    // This test needs the global subscriber.
+    if child::task().is_none() {
+        let test = "holders::a_release_after_a_loss_does_not_wait_for_the_thread_that_logs_it";
+        return assert!(child::start(test, "", "".as_ref()).wait().unwrap().success());
+    }
+    let (blocked, (logging, logs)) = (LOG.lock().unwrap(), mpsc::channel());
+    let writer = move || {
+        logging.send(()).unwrap();
+        Writer
+    };
+    tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(writer).init();
+    let (runtime, (sender, released)) = (current_thread(), mpsc::channel());
+    let guard = runtime.block_on(async {
+        let options = Options::default().with_ttl(HOUR).with_max_hold(Duration::from_secs(3));
+        Locks::with_options(Memory::new(), options)?.lock("export")?.acquire().await
+    });
+    logs.recv_timeout(TIMEOUT).expect("the loss is not logged");
+    let program = thread::spawn(move || sender.send(runtime.block_on(guard.unwrap().release())).unwrap());
+    let ended = released.recv_timeout(TIMEOUT).expect("the release waits for the log");
+    assert_eq!(ended.unwrap(), Ended::Lost(Loss::MaxHold));
+    drop(blocked);
+    program.join().unwrap();
+    assert_eq!(warnings("export"), 1);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::OnceLock,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use tracing::warn;
@@ -16,7 +16,7 @@ pub(crate) struct Tenure {
     token: FencingToken,
     /// A mutex that each renewal holds while it is in flight, so that the release cannot overlap a renewal.
     pub(crate) renewing: tokio::sync::Mutex<()>,
-    warned: OnceLock<()>,
+    warned: AtomicBool,
 }
 
 /// How a lock had ended when its guard was released or dropped, before the server was asked.
@@ -29,17 +29,19 @@ pub(crate) struct GuardEnd {
 
 impl Tenure {
     pub(crate) fn new(token: FencingToken) -> Self {
-        Self { token, renewing: tokio::sync::Mutex::default(), warned: OnceLock::new() }
+        Self { token, renewing: tokio::sync::Mutex::default(), warned: AtomicBool::new(false) }
     }
 
-    /// Logs the loss of the lock, unless that has been done. This returns only once the warning has been written, also
-    /// if another thread writes it, because the program may exit next.
+    /// Logs the loss of the lock, unless another call has begun to. This does not wait for that call, because the
+    /// caller may be holding the very stream that the log writes to.
     pub(crate) fn warn_if_lost(&self, claim: &Claim, ended: Ended) {
-        if let Ended::Lost(reason) = ended {
+        if let Ended::Lost(reason) = ended
+            && !self.warned.swap(true, Relaxed)
+        {
             let (name, owner, token) = (&claim.name, &claim.owner, self.token);
             let warn = || warn!(%name, ?owner, %token, %reason, "lost the lock");
             // A subscriber can panic on a closed pipe, which must neither prevent the release nor leave a destructor.
-            self.warned.get_or_init(|| drop(catch_unwind(AssertUnwindSafe(warn))));
+            drop(catch_unwind(AssertUnwindSafe(warn)));
         }
     }
 }
