@@ -6,14 +6,15 @@
 //!
 //! # States
 //!
-//! Between two requests, a [`Pause`] describes which of these states the waiter is in:
+//! Between two requests, the waiter sits out a [`Pause`]. Its state follows from the server's last answer:
 //!
 //! - **Not sent.** Flow control has held back the first request. The waiter sends it as soon as it gets a permit.
 //! - **Busy.** The server said that the lock is taken. The waiter retries when it is notified, or after a delay in case
 //!   the notification is lost. If the backend has no notifications, the waiter polls with backoff. A notification can
 //!   also carry the grant itself, which saves the next request.
 //! - **Failing.** The last request had a transient error. The waiter retries with backoff.
-//! - **Throttled.** The server has asked for a delay. The waiter retries after it, and does not count it as an outage.
+//! - **Throttled.** The server has asked for a delay. The waiter retries after it, or at the caller's deadline if that
+//!   comes first, and does not count it as an outage.
 //!
 //! The wait ends with a grant, a permanent error, the caller's deadline or cancellation, or `Locks::close`. A wait
 //! without a deadline also ends once the server has answered no acquire for a whole lease.
@@ -154,13 +155,16 @@ impl Waiter {
         let engine = self.engine.clone();
         let requests = &engine.requests;
         let mut closing = engine.closing.subscribe();
+        // A throttled waiter asks once more at its deadline, because the lock may have been free all along.
+        let is_throttled = pause.last_answer.as_ref().is_err_and(|error| error.retry_after().is_some());
         let retry_at = requests.clock.now() + pause.at_most;
+        let retry_at = self.deadline.filter(|_| is_throttled).map_or(retry_at, |end| end.min(retry_at));
         let notified = tokio::select! {
             biased;
             _ = close_called(&mut closing) => return Next::Return(Err(closed())),
             grant = notified(pause.notification) => Some(grant),
             () = requests.clock.sleep_until(retry_at) => None,
-            () = requests.sleep_until(self.deadline) => {
+            () = requests.sleep_until(self.deadline), if !is_throttled => {
                 return Next::Return(pause.last_answer.map(|()| None));
             }
         };

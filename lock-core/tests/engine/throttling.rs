@@ -32,7 +32,21 @@ async fn the_delay_does_not_extend_a_timeout() {
     let (began, error) =
         (Instant::now(), locks.lock("x").unwrap().acquire_within(secs(3)).await.unwrap_err());
     assert_eq!((error.kind(), began.elapsed()), (ErrorKind::Unavailable, secs(3)));
-    assert_eq!(script.calls(RequestKind::Acquire), 1);
+    assert_eq!(script.calls(RequestKind::Acquire), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_asks_once_more_at_its_deadline_if_the_delay_ends_later() {
+    for is_busy in [false, true] {
+        let world = World::new();
+        let (locks, script) = world.client();
+        let _held = world.client().0.lock(if is_busy { "x" } else { "y" }).unwrap().acquire().await.unwrap();
+        script.next(RequestKind::Acquire, Injection::Throttle(60));
+        let began = Instant::now();
+        let guard = locks.lock("x").unwrap().acquire_within(secs(3)).await.unwrap();
+        assert_eq!((guard.is_none(), began.elapsed()), (is_busy, secs(3)));
+        assert_eq!(script.calls(RequestKind::Acquire), 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]
