@@ -1,4 +1,4 @@
-use std::{mem, slice, sync::Arc, time::Duration};
+use std::{slice, sync::Arc, time::Duration};
 
 use lock_core::__private::retry_after;
 use polylock::{
@@ -285,21 +285,28 @@ impl Request {
     }
 
     /// Works like [`lock`](Self::lock), but retries while the server is down: until the timeout, or else for one ttl.
+    /// As for the engine's waiter, a server that throttles is not down, and causes a warning for each ttl.
     pub(crate) async fn wait_for_server(&self, session: &Session, since: Moment) -> Result<polylock::Lock> {
-        let deadline = since + self.wait.unwrap_or_else(|| self.ttl(session));
-        let mut has_warned = false;
+        let ttl = self.ttl(session);
+        let (mut deadline, mut warned) = (since + self.wait.unwrap_or(ttl), None);
         loop {
-            let (error, time_left) = match self.lock(session).await {
+            let error = match self.lock(session).await {
                 Ok(lock) => return Ok(lock),
-                Err(error) => (error, deadline.saturating_since(Moment::now())),
+                Err(error) => error,
             };
-            if !error.is_transient() || time_left.is_zero() {
+            let (now, delay) = (Moment::now(), retry_after(&error));
+            if let Some(delay) = delay.filter(|_| self.wait.is_none()) {
+                deadline = now + delay + ttl;
+            }
+            if !error.is_transient() || now >= deadline {
                 return Err(error.into());
             }
-            if !mem::replace(&mut has_warned, true) {
+            if warned.is_none_or(|at| delay.is_some() && now >= at + ttl) {
+                warned = Some(now);
                 warn!(name = %self.name, %error, "could not connect; trying again");
             }
-            tokio::time::sleep(retry_after(&error).unwrap_or_default().max(RECONNECT).min(time_left)).await;
+            tokio::time::sleep(delay.unwrap_or_default().max(RECONNECT).min(deadline.saturating_since(now)))
+                .await;
         }
     }
 

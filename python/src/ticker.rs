@@ -1,5 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
+use lock_core::__private::retry_after;
 use polylock::{
     ErrorKind,
     recipes::{self, Schedule, Slot},
@@ -111,7 +112,7 @@ impl State {
             if logged.replace(error.kind()) != Some(error.kind()) {
                 error!(name = %self.request.name, %error, "the job cannot run; trying again until it can");
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(retry_after(&error).unwrap_or_default().max(RETRY)).await;
         }
     }
 
