@@ -26,9 +26,10 @@
 //!
 //! # Guards
 //!
-//! To control the release yourself, acquire a [`Guard`]. [`Lock::acquire`] waits for the lock,
-//! [`Lock::acquire_within`] takes a timeout, and [`Lock::try_acquire`] does not wait. The last two return `None` if the
-//! lock is busy. If the server does not answer, they return an [`Error`], never `None`.
+//! To control the release yourself, acquire a [`Guard`]. [`Lock::acquire`] waits for the lock, but fails if the server
+//! is down for a whole lease. [`Lock::acquire_within`] keeps trying until a timeout, and [`Lock::try_acquire`] does not
+//! wait. The last two return `None` if the lock is busy. If the server does not answer, they return an [`Error`], never
+//! `None`.
 //!
 //! Match on `Some(guard)`, and keep the guard while you work. `let _guard = lock.try_acquire().await?;` continues
 //! even if the lock is busy, and a discarded guard releases the lock at once. The compiler warns of neither.

@@ -26,7 +26,13 @@ const RECORD: &str = "leader";
 ///
 /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
 /// let election = Election::new(locks.lock("scheduler")?);
-/// let leadership = election.campaign("http://10.0.0.7:8080").await?; // waits until this process leads
+/// let leadership = loop {
+///     // This waits until this process leads, but fails if the server is down for a whole lease.
+///     match election.campaign("http://10.0.0.7:8080").await {
+///         Err(error) if error.is_transient() => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
+///         result => break result?,
+///     }
+/// };
 /// leadership.run(async { /* only the leader does this */ }).await?; // stopped if the leadership is lost
 ///
 /// let leader = election.leader().await?.expect("this process leads");
