@@ -40,8 +40,13 @@ def wait(
 
     `gevent.wait()` does not wait for a call that `is_idle`. `when_slow` is called at most once.
     """
-    if "greenlet" in sys.modules and (library := _green_library()):
+    if "greenlet" in sys.modules and (library := green_library()):
         return _Hub.wait(library, call, is_idle, when_slow)
+    block_thread(call, when_slow)
+
+
+def block_thread(call: _native.Call[object], when_slow: Callable[[], None] | None = None) -> None:
+    """Works like `wait`, but lets no other greenlet of this thread run."""
     is_main = threading.get_ident() == threading.main_thread().ident
     slow_at = time.monotonic() + SLOW
     while not call.wait(_SIGNALS if is_main else 100 * _SIGNALS, is_main):
@@ -50,7 +55,7 @@ def wait(
             when_slow = None
 
 
-def _green_library() -> str | None:
+def green_library() -> str | None:
     """Returns "gevent" or "eventlet" if that has patched sockets or threads."""
     for patched in (socket.socket, _thread.start_new_thread):
         library = (getattr(patched, "__module__", None) or "").partition(".")[0]

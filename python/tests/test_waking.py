@@ -47,6 +47,38 @@ def test_greenlets_that_are_patched_late_share_their_descriptors(
     assert redis.run_python(source, name) == "True\n"
 
 
+def test_greenlets_with_one_thread_id_wait_together_without_a_warning(redis: Server, name: str) -> None:
+    source = """
+        import gevent.monkey
+        gevent.monkey.patch_all(thread=False)
+        with polylock.connect(os.environ["POLYLOCK_URL"].replace("?", "/0?")).lock(name):
+            waiters = [gevent.spawn(locks.locked(name)(int)) for _ in range(3)]
+            while locks.statistics().waiting < 3:
+                time.sleep(0.01)
+        print([waiter.get() for waiter in waiters])
+    """
+    assert redis.run_python(source, name) == "[0, 0, 0]\n"
+
+
+@pytest.mark.parametrize("threads", [True, False])
+def test_events_keep_arriving_after_a_late_patch_of_gevent(redis: Server, name: str, threads: bool) -> None:
+    source = f"""
+        import gevent.monkey
+        events = []
+        locks = polylock.connect(os.environ["POLYLOCK_URL"], observer=events.append)
+        locks.status(name)
+        gevent.monkey.patch_all(thread={threads})
+        for count in (2, 4, 6):
+            locks.locked(name)(int)()
+            for _ in range(3000):
+                time.sleep(0.01)
+                if len(events) == count:
+                    break
+            assert len(events) == count
+    """
+    redis.run_python(source, name)
+
+
 def test_a_repeating_greenlet_goes_on_in_the_child_of_a_parent_that_blocks(redis: Server, name: str) -> None:
     source = f"""
         wait_for_child = os.waitpid
