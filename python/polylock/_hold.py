@@ -20,6 +20,7 @@ from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
 from ._statement import Statement
+from ._waiting import is_failure
 
 K = TypeVar("K")
 
@@ -205,9 +206,7 @@ class Hold:
                 self.guard.check()
                 return None
             self.has_failed = error is not None or not self.guard.held
-            return (
-                self.guard.release() if error is None else self.guard.fail(not isinstance(error, Exception))
-            )
+            return self.guard.release() if error is None else self.guard.fail(not is_failure(error))
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
         """Whether to raise an error of the release, which must never hide the block's own exception."""

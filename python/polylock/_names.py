@@ -32,6 +32,7 @@ Template = Callable[..., Filled]
 
 _FORMATTER = string.Formatter()
 _BRACES = re.compile(r"\{\{|\{(?P<root>\w+)(?:[.\[!:](?:[^{}]|\{\w+\})*)?\}|[{}]")
+_SINGLE_BRACES = re.compile(r"(?<!\{)\{([^{}]*)\}")
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+>")
 _EXACT = (
     str,
@@ -77,6 +78,8 @@ def of_lock(text: str, work: Callable[..., object]) -> Callable[..., str] | None
 
 def of_job(text: str, work: Callable[..., object]) -> Template | None:
     """Works like `of_lock`, but keeps braces that do not name an argument, such as a Redis hash tag."""
+    with contextlib.suppress(ValueError):  # a built-in function may have no signature
+        _warn_of_near_misses(text, work)
     roots = {match["root"] for match in _BRACES.finditer(text) if match["root"]}
     if not roots:
         return None
@@ -93,6 +96,18 @@ def of_job(text: str, work: Callable[..., object]) -> Template | None:
 
     warn(parameters)
     return fill if any(root in parameters for root in roots) else None
+
+
+def _warn_of_near_misses(text: str, work: Callable[..., object]) -> None:
+    """Warns of braces such as `{}` or `{ user }`, which look like a placeholder but stay as they are."""
+    for braces in _SINGLE_BRACES.finditer(text):
+        if not _BRACES.fullmatch(braces[0]):
+            is_unnamed = braces[1].strip()[:1] in ("", ":", "!")
+            if is_unnamed or any(word in _Parameters(work) for word in re.findall(r"\w+", braces[1])):
+                advice = "write only the name of a parameter between the braces"
+                _warn_once(
+                    text, braces[1], f"is no placeholder, so it stays the same for all calls; {advice}"
+                )
 
 
 def forget() -> None:

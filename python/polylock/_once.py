@@ -3,18 +3,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import sys
 from collections.abc import Callable, Coroutine, Hashable, Iterator
 from typing import Any, ParamSpec, TypeVar, overload
 
 from . import _names, _native, _reports, _signals, _work
 from ._blocks import Blocks
-from ._calls import ask, ask_async, is_exiting, run
+from ._calls import ask, ask_async, run
 from ._errors import Closed
 from ._guard import Guard
 from ._hold import Hold
+from ._interruptions import Interruptions, cancellations
 from ._logs import logger
-from ._owner import current_task
 from ._request import Request
 
 P = ParamSpec("P")
@@ -82,34 +81,39 @@ class Once(Blocks[Job | None]):
         another worker takes over. After all workers have been down, only the latest missed run is made up. A
         new job waits for its next scheduled time.
         """
-        _work.check(work)
-        if inspect.iscoroutinefunction(work):
-            raise TypeError("`work` is an async function; use `repeat_async`")
-        ticker = _native.Ticker(self._job, self._lock)
         with self._never_silent():
+            _work.check(work)
+            if inspect.iscoroutinefunction(work):
+                raise TypeError("`work` is an async function; use `repeat_async`")
+            ticker = _native.Ticker(self._job, self._lock)
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving() as signals, job, self._exit_is_success(signals):
+                    with self._surviving() as interruptions, job, self._exit_is_success(interruptions):
                         job.check()
-                        _work.finished(work, work())
+                        _work.returned(job, _work.finished(work, work()))
 
     async def repeat_async(self, work: Callable[[], object]) -> None:
         """The asyncio version of `repeat`. Cancelling its task ends it and interrupts a running job."""
-        _work.check(work)
-        ticker = _native.Ticker(self._job, self._lock)
         with self._never_silent():
+            _work.check(work)
+            ticker = _native.Ticker(self._job, self._lock)
             while await ask_async(ticker.next):
+                # Count before the next `await`, which delivers any cancellation that is still pending.
+                earlier = cancellations()
                 if not (job := self._due(await ask_async(ticker.begin))):
                     continue
-                with self._surviving() as signals:
+                with self._surviving(earlier) as interruptions:
                     async with job:
-                        with self._exit_is_success(signals), _releasing_if_cancelled(job):
+                        with (
+                            self._exit_is_success(interruptions),
+                            _releasing_if_cancelled(job, interruptions),
+                        ):
                             job.check()
                             # A plain function has done its work by now, and must not count as failed.
                             if inspect.isawaitable(result := work()):
-                                await result
+                                _work.returned(job, await result)
                             else:
-                                _work.finished(work, result)
+                                _work.returned(job, _work.finished(work, result))
 
     def dry_run(self) -> _reports.DryRun:
         """Returns whether a call would run the job now, and why. It changes nothing."""
@@ -154,38 +158,40 @@ class Once(Blocks[Job | None]):
         logger.info("the job %r is not repeated any more, because it was stopped", self._name)
 
     @contextlib.contextmanager
-    def _surviving(self) -> Iterator[_signals.Watch]:
+    def _surviving(self, earlier_cancellations: int = 0) -> Iterator[Interruptions]:
         """Logs and suppresses a failure of the work, but lets an interruption through."""
         with _signals.watching() as signals:
+            interruptions = Interruptions(signals, earlier_cancellations)
             try:
-                yield signals
+                yield interruptions
             except BaseException as error:
-                if not _is_of_the_work(error, signals):
+                if (interruption := interruptions.find(error)) is not error:
+                    logger.exception("the job %r has failed", self._name)
+                if interruption is not None:
                     text = "%r interrupted the job %r, so the job is not repeated in this process any more"
-                    logger.warning(text, error, self._name)
-                    raise
-                logger.exception("the job %r has failed", self._name)
+                    logger.warning(text, interruption, self._name)
+                    raise interruption  # noqa: B904  # it was not caused by `error`
 
     @contextlib.contextmanager
-    def _exit_is_success(self, signals: _signals.Watch) -> Iterator[None]:
+    def _exit_is_success(self, interruptions: Interruptions) -> Iterator[None]:
         """Treats `sys.exit(0)` as success, because a Click command would otherwise rerun on each worker."""
         try:
             yield
         except SystemExit as error:
-            if signals.is_unsure:
+            if interruptions.signals.is_unsure:
                 logger.warning(
                     "cannot tell whether a signal made the job %r call `sys.exit`, because an event loop "
                     "can hide signals; assuming that %s; end the job with `return` instead",
                     self._name,
-                    "a signal did" if signals.has_caused(error) else "no signal did",
+                    "a signal did" if interruptions.signals.has_caused(error) else "no signal did",
                 )
-            if error.code not in (0, None) or not _is_of_the_work(error, signals):
+            if error.code not in (0, None) or interruptions.find(error) is not None:
                 raise
             logger.info("the job %r has called `sys.exit(0)`, and counts as done", self._name)
 
 
 @contextlib.contextmanager
-def _releasing_if_cancelled(job: Job) -> Iterator[None]:
+def _releasing_if_cancelled(job: Job, interruptions: Interruptions) -> Iterator[None]:
     """Releases a cancelled job's lock, blocking for up to a second.
 
     We cannot await the release, because uvicorn ends its process before a cancelled task could finish.
@@ -193,21 +199,6 @@ def _releasing_if_cancelled(job: Job) -> Iterator[None]:
     try:
         yield
     except asyncio.CancelledError:
-        if job.held and _is_cancelled() and (call := job._native.fail(True)):
+        if job.held and interruptions.is_cancelled and (call := job._native.fail(True)):
             call.wait(1000, is_urgent=True)
         raise
-
-
-def _is_of_the_work(error: BaseException, signals: _signals.Watch) -> bool:
-    """Whether the exception is a failure of the work, rather than a request to end the thread or task."""
-    if isinstance(error, asyncio.CancelledError):
-        return not _is_cancelled()
-    if isinstance(error, SystemExit):
-        return not signals.has_caused(error) and not is_exiting()
-    return isinstance(error, Exception)
-
-
-def _is_cancelled() -> bool:
-    """Whether the current task may have been cancelled. Python 3.10 does not record that."""
-    task = current_task()
-    return task is not None and (sys.version_info < (3, 11) or task.cancelling() > 0)

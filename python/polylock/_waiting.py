@@ -55,6 +55,12 @@ def block_thread(call: _native.Call[object], when_slow: Callable[[], None] | Non
             when_slow = None
 
 
+def is_failure(error: BaseException) -> bool:
+    """Whether the exception is an ordinary one. The `Timeout` of gevent or eventlet is no `Exception`."""
+    modules = {kind.__module__ for kind in type(error).__mro__}
+    return isinstance(error, Exception) or not modules.isdisjoint(["gevent.timeout", "eventlet.timeout"])
+
+
 def green_library() -> str | None:
     """Returns "gevent" or "eventlet" if that has patched sockets or threads."""
     for patched in (socket.socket, _thread.start_new_thread):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import concurrent.futures
 import contextlib
 import functools
 import inspect
@@ -11,6 +13,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, TypeVar
 
 from ._blocks import Blocks
+from ._guard import Guard
+from ._logs import logger
 
 T = TypeVar("T")
 
@@ -25,11 +29,11 @@ def decorate(work: Callable[..., Any], block: Callable[..., Blocks[Any]]) -> Cal
 
     async def guarded_async(*args: Any, **kwargs: Any) -> Any:
         async with block(*args, **kwargs) as guard:
-            return await work(*args, **kwargs) if guard else None
+            return returned(guard, await work(*args, **kwargs)) if guard else None
 
     def guarded(*args: Any, **kwargs: Any) -> Any:
         with block(*args, **kwargs) as guard:
-            return finished(work, work(*args, **kwargs)) if guard else None
+            return returned(guard, finished(work, work(*args, **kwargs))) if guard else None
 
     return functools.wraps(work)(guarded_async if inspect.iscoroutinefunction(work) else guarded)
 
@@ -52,6 +56,20 @@ def finished(work: Callable[..., object], result: T) -> T:
             "`work` wraps a generator, as `@contextmanager` does, so its body would run after its lock is "
             "released; use `with` inside the function instead"
         )
+    return result
+
+
+def returned(guard: Guard, result: T) -> T:
+    """Returns the result of a call, and warns if a job has returned work that may still fail."""
+    if result is not None and guard._hold.is_job:
+        is_future = isinstance(result, asyncio.Future | concurrent.futures.Future) and not result.done()
+        if is_future or inspect.iscoroutine(result):
+            logger.warning(
+                "the job %r counts as done, although it has returned an unfinished %s; wait for that inside "
+                "the job, so that a failure is retried",
+                guard.name,
+                "future" if is_future else "coroutine",
+            )
     return result
 
 

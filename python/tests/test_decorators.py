@@ -186,3 +186,17 @@ def test_a_wrapper_can_return_what_it_has_collected_from_a_generator(collect: Ca
         yield from LOCKS.names()
 
     assert list(LOCKS.locked("a")(functools.wraps(rows)(lambda: collect(rows())))()) == ["a"]
+
+
+@pytest.mark.parametrize("braces", ["{}", "{:d}", "{ user }", "{user=}", "{str(user)}"])
+def test_braces_that_look_like_a_placeholder_warn_once(braces: str, caplog: pytest.LogCaptureFixture) -> None:
+    welcome = LOCKS.once("welcome/" + braces, key="v1")(lambda user: user)
+    assert [welcome(1), welcome(2)] == [1, None] and LOCKS.jobs() == ["welcome/" + braces]
+    assert len(caplog.messages) == 1 and caplog.messages[0].startswith(braces)
+
+
+@pytest.mark.parametrize("name", ["{my-shop}", "{{}}", "{{ user }}", "{user:>{width}}", "{user.real}"])
+def test_other_braces_are_silent(name: str, caplog: pytest.LogCaptureFixture) -> None:
+    assert LOCKS.once(name, key="v1")(lambda user, width: user)(1, 2) == 1
+    assert LOCKS.once("{no-signature}", key=name.replace("user", "-").replace("width", "-"))(int)() == 0
+    assert caplog.messages == []

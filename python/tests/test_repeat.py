@@ -1,0 +1,195 @@
+"""Tests what ends `repeat`, and that a job never ends or counts as done in silence."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import signal
+import sys
+
+import click
+import pytest
+
+import polylock
+from support import Server
+
+LOCKS = polylock.connect("memory:?request_timeout=1h")
+
+counts_cancellations = pytest.mark.skipif(sys.version_info < (3, 11), reason="tasks do not count them")
+
+
+def test_ctrl_c_ends_repeat_although_click_converts_it(caplog: pytest.LogCaptureFixture) -> None:
+    job = LOCKS.once("job", per=1)
+
+    @click.command()
+    def command() -> None:
+        job.stop()
+        signal.raise_signal(signal.SIGINT)
+
+    with pytest.raises(KeyboardInterrupt):
+        job.repeat(lambda: command([], standalone_mode=False))
+    assert "Abort" in caplog.text and "not repeated" in caplog.text
+
+
+def test_the_exit_of_a_signal_handler_ends_repeat_although_the_cleanup_fails() -> None:
+    job = LOCKS.once("job", per=1)
+
+    def work() -> None:
+        job.stop()
+        before = signal.signal(signal.SIGUSR1, lambda *_: sys.exit(0))
+        try:
+            signal.raise_signal(signal.SIGUSR1)
+        finally:
+            signal.signal(signal.SIGUSR1, before)
+            raise ConnectionError
+
+    with pytest.raises(SystemExit):
+        job.repeat(work)
+
+
+def test_a_ctrl_c_from_before_the_run_does_not_end_repeat() -> None:
+    job = LOCKS.once("job", per=1)
+    try:
+        raise KeyboardInterrupt
+    except KeyboardInterrupt:
+        job.repeat(lambda: job.stop() or 1 / 0)
+
+
+@counts_cancellations
+@pytest.mark.parametrize("cleanup", ["fails", "times out"])
+def test_a_cancellation_ends_repeat_although_the_cleanup_fails(cleanup: str, caplog) -> None:
+    job = LOCKS.once("job", per=1)
+
+    async def work() -> None:
+        job.stop()
+        asyncio.current_task().cancel()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            if cleanup == "fails":
+                raise ConnectionError("the rollback has failed")
+            async with asyncio.timeout(0):
+                await asyncio.Event().wait()
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(job.repeat_async(work))
+    assert ("rollback" if cleanup == "fails" else "TimeoutError") in caplog.text
+
+
+async def fail_in_a_group() -> None:
+    """Before Python 3.13, this leaves the current task marked as cancelled."""
+    async with asyncio.TaskGroup() as group:
+        group.create_task(asyncio.wait_for(asyncio.Event().wait(), 0.01))
+
+
+async def await_a_cancelled_task() -> None:
+    task = asyncio.create_task(asyncio.Event().wait())
+    task.cancel()
+    await task
+
+
+async def time_out_after_a_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    await asyncio.wait_for(asyncio.Event().wait(), 0.01)
+
+
+async def convert_the_cancellation_of_another_task() -> None:
+    try:
+        await await_a_cancelled_task()
+    except asyncio.CancelledError as error:
+        raise OSError from error
+
+
+@pytest.mark.parametrize(
+    "failures",
+    [
+        pytest.param([fail_in_a_group, await_a_cancelled_task], marks=counts_cancellations),
+        pytest.param([time_out_after_a_group], marks=counts_cancellations),
+        [convert_the_cancellation_of_another_task],
+    ],
+)
+def test_a_cancellation_within_the_work_does_not_end_repeat(failures: list, caplog) -> None:
+    job = LOCKS.once("job", per=1)
+    runs = iter([*failures, job.stop])
+    asyncio.run(job.repeat_async(lambda: next(runs)()))
+    assert caplog.text.count("the job 'job' has failed") == len(failures)
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+def test_the_timeout_of_a_greenlet_is_a_failed_run(redis: Server, name: str, library: str) -> None:
+    source = f"""
+        import logging
+        logging.disable()
+        warnings.simplefilter("ignore")
+        from {library} import Timeout, sleep
+        job = locks.once(name, per=1)
+
+        def work():
+            job.stop()
+            with Timeout(0.01):
+                sleep(3600)
+
+        job.repeat(work)
+    """
+    redis.run_python(source, name)
+    assert redis.outcomes(name) == ["failed"]
+
+
+def test_an_unknown_base_exception_ends_repeat() -> None:
+    class Shutdown(BaseException):
+        pass
+
+    def work() -> None:
+        job.stop()
+        raise Shutdown
+
+    job = LOCKS.once("job", per=1)
+    with pytest.raises(Shutdown):
+        job.repeat(work)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(("options", "work"), [({"per": 1}, None), ({"key": "v1"}, print)])
+def test_a_mistake_that_prevents_repeating_is_logged(is_async: bool, options, work, caplog) -> None:
+    job = LOCKS.once("job", **options)
+    with pytest.raises(TypeError) as raised:
+        asyncio.run(job.repeat_async(work)) if is_async else job.repeat(work)
+    assert f"is not repeated any more: {raised.value}" in caplog.text
+
+
+@pytest.mark.parametrize("form", ["def", "async def", "repeat", "repeat_async"])
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_a_job_that_returns_a_future_warns_unless_it_has_finished(form, is_finished, caplog) -> None:
+    job, future = LOCKS.once("job", per=1), concurrent.futures.Future()
+    if is_finished:
+        future.set_result(None)
+
+    def work():
+        job.stop()
+        return future
+
+    async def work_async():
+        return work()
+
+    if form == "repeat_async":
+        asyncio.run(job.repeat_async(work_async))
+    elif form == "repeat":
+        job.repeat(work)
+    else:
+        assert (job(work)() if form == "def" else asyncio.run(job(work_async)())) is future
+    assert caplog.text.count("counts as done") == (not is_finished)
+    assert [run.outcome for run in LOCKS.history("job").runs] == ["done"]
+
+
+def test_a_job_that_forgets_to_await_warns_but_a_locked_function_does_not(caplog) -> None:
+    async def forgetful():
+        return asyncio.sleep(0)
+
+    async def main() -> None:
+        await (await LOCKS.locked("a")(forgetful)())
+        assert caplog.messages == []
+        await (await LOCKS.once("a", key="v1")(forgetful)())
+        await LOCKS.once("b", key="v1")(lambda: asyncio.gather(asyncio.sleep(0)))()
+
+    asyncio.run(main())
+    assert caplog.text.count("counts as done") == 2
