@@ -15,6 +15,7 @@ from ._errors import Busy, Deadlock, Error, Unavailable
 from ._hold import Hold, all_holds, inherited, latest, within_jobs
 from ._logs import logger
 from ._owner import running_loop
+from ._waiting import green_library
 
 Begin = Callable[[_native.Lock], "_native.Call[_native.Guard | None]"]
 
@@ -126,6 +127,8 @@ class Request:
         for name in self._lock.names:
             if not (peers := self.hold.peers(name)) and not stalled:
                 return None
+            if name == self.hold.name and self._waits_behind_own_thread(peers):
+                self._warn("a signal handler has interrupted this thread's wait for it, and must pass `wait`")
             near = [it for it in peers if it.is_held and it.owner.is_on_this_thread]
             near += [it for it in stalled if it.name == name]
             if self._fits_beside(near):
@@ -139,6 +142,11 @@ class Request:
         if self._lock.wait is not None:
             return Busy(f"the lock {name!r} is busy: {cause}")
         return Deadlock(f"waiting for the lock {name!r} would never end: {cause}")
+
+    def _waits_behind_own_thread(self, peers: list[Hold]) -> bool:
+        """Whether this thread is already in a wait that cannot resume. A greenlet's wait can."""
+        waits = [it for it in peers if it.is_pending and it.owner.is_on_this_thread]
+        return bool(waits) and not self._fits_beside(waits) and not green_library()
 
     def _stalled_holds(self) -> list[Hold]:
         """Returns the holds of this event loop's other tasks, which cannot run during a blocking wait."""

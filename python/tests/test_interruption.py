@@ -1,5 +1,6 @@
 import asyncio
 import signal
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -93,3 +94,24 @@ def test_the_exit_releases(server: Server, name: str) -> None:
     """
     server.run_python(source, name)
     assert server.holders(name) == server.holders(f"{name}/daemon") == []
+
+
+def test_a_handler_that_waits_behind_its_own_thread_warns(caplog: pytest.LogCaptureFixture) -> None:
+    locks = polylock.connect("memory:?request_timeout=1h")
+    main = threading.get_ident()
+
+    def interrupt() -> None:
+        with locks.lock("a"):
+            entered.set()
+            until(lambda: locks.statistics().waiting == 1)
+            signal.pthread_kill(main, signal.SIGUSR1)
+            until(lambda: locks.statistics().waiting == 2)
+            locks.close()
+
+    entered, before = threading.Event(), signal.signal(signal.SIGUSR1, lambda *_: locks.lock("a").acquire())
+    with ThreadPoolExecutor() as pool, pytest.raises(polylock.Closed):
+        pool.submit(interrupt)
+        entered.wait()
+        locks.lock("a").acquire()
+    signal.signal(signal.SIGUSR1, before)
+    assert caplog.text.count("signal handler") == 1
