@@ -160,6 +160,15 @@ class Hold:
         """Returns the blocks that can still end, the oldest first."""
         return [it for it in self._blocks.copy().values() if it.statement.closer() is not None]
 
+    def owners_of_blocking_blocks(self) -> list[Owner]:
+        """Returns who is inside a plain `with` block, directly or through `@contextmanager` functions."""
+        return [
+            it.owner
+            for it in self.open_blocks()
+            if it.statement.stays_with_owner or (it.movable_block and it.movable_block.is_nested_in_with)
+            if not it.watch
+        ]
+
     def cancel_task_on_loss(self, statement: Statement) -> None:
         if self.guard and (task := asyncio.current_task()):
             self._blocks[statement].watch = LossWatch(task, self.guard)

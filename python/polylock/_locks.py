@@ -276,7 +276,9 @@ class Locks:
         immediately, so that their work stops.
 
         If waiting would block a running job, as it would in a signal handler on the job's thread, this
-        returns an empty list immediately and closes the client in the background.
+        returns an empty list immediately and closes the client in the background. Inside a plain `with`
+        block, it returns an empty list as soon as all other guards are released, and the block keeps its lock
+        until it ends. If `wait` expires before that, it releases the block's lock too, and logs a warning.
 
         Returns the names of the locks whose release the server did not confirm. They stay taken until their
         leases expire.
@@ -300,5 +302,7 @@ class Locks:
 
     def _close(self, wait: Duration, is_stalled: Callable[[Owner], bool]) -> _native.Call[list[str]] | None:
         closed.add(self._native)
-        jobs = [hold.guard for hold in all_holds() if hold.guard and hold.is_job and is_stalled(hold.owner)]
-        return self._native.close(wait, jobs)
+        holds = [(hold, hold.guard) for hold in all_holds() if hold.guard]
+        jobs = [guard for hold, guard in holds if hold.is_job and is_stalled(hold.owner)]
+        blocks = [guard for hold, guard in holds if any(map(is_stalled, hold.owners_of_blocking_blocks()))]
+        return self._native.close(wait, jobs, blocks)

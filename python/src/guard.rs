@@ -59,6 +59,11 @@ impl Guard {
         self.get().is_ok_and(|held| held.is_held() && Arc::ptr_eq(&held.session, session))
     }
 
+    /// Returns `true` if the lock was acquired in this session, and has not been released.
+    pub(crate) fn is_open_in(&self, session: &Arc<Session>) -> bool {
+        self.get().is_ok_and(|held| Arc::ptr_eq(&held.session, session))
+    }
+
     fn of(holder: Arc<Holder>, session: &Arc<Session>, is_for_job: bool) -> Self {
         let (name, token) = (holder.name().clone(), holder.fencing_token().value());
         let attempt = if let Holder::Job(job) = &*holder { job.attempts() } else { 0 };

@@ -88,16 +88,23 @@ impl Locks {
     /// Returns a call that closes this process's sessions, and resolves to the names whose release was not confirmed.
     ///
     /// `stalled_jobs` are the jobs that cannot run while the caller waits. If closing has to wait for such a job, it
-    /// continues in the background, and this returns `None`.
-    fn close(&self, wait: Argument<'_, '_>, stalled_jobs: Vec<Py<Guard>>) -> PyResult<Option<Call>> {
+    /// continues in the background, and this returns `None`. `stalled_blocks` are the guards of the blocks that cannot
+    /// run either.
+    fn close(
+        &self,
+        wait: Argument<'_, '_>,
+        stalled_jobs: Vec<Py<Guard>>,
+        stalled_blocks: Vec<Py<Guard>>,
+    ) -> PyResult<Option<Call>> {
         let (wait, session) = (duration("wait", wait)?, self.session()?);
         let all: Vec<_> = self.all_sessions.lock().iter().filter_map(|it| it.get()?.upgrade()).collect();
         // Dropping these calls lets them run in the background.
         for other in all.iter().filter(|other| !Arc::ptr_eq(other, &session)) {
-            drop(other.close(wait));
+            drop(other.close(wait, 0));
         }
         let can_wait = wait.is_zero() || !stalled_jobs.iter().any(|job| job.get().is_held_in(&session));
-        let call = session.close(wait);
+        let stalled = stalled_blocks.iter().filter(|guard| guard.get().is_open_in(&session)).count();
+        let call = session.close(wait, if can_wait && !wait.is_zero() { stalled } else { 0 });
         Ok(can_wait.then_some(call))
     }
 

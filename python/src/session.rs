@@ -8,8 +8,9 @@ use polylock::{
     backend::{Backend, Driver, LazyConnection, Mutex, SharedAttempt, Url, memory::Memory},
 };
 use pyo3::prelude::*;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::warn;
 
 use crate::{
     call::{Call, Kind},
@@ -21,6 +22,9 @@ use crate::{
 
 /// How long the exit waits for the releases of connections that were dropped.
 const LAST_RELEASES: Duration = Duration::from_secs(2);
+
+/// How often `close` counts the open guards if it cannot wait for all of them.
+const RECOUNT: Duration = Duration::from_millis(10);
 
 /// All sessions. This mutex is only locked while the GIL is held, so it is never locked during a fork.
 static SESSIONS: Mutex<Vec<ProcessBound<Weak<Session>>>> = Mutex::new(Vec::new());
@@ -113,16 +117,42 @@ impl Session {
     /// Returns a call that closes the session, and resolves to the names whose release was not confirmed.
     ///
     /// Closing the engine tells all holders to stop. We therefore wait for the guards first, so that jobs can finish.
-    pub(crate) fn close(self: &Arc<Self>, wait: Duration) -> Call {
+    ///
+    /// `stalled` guards cannot be released until the call returns. If only they are left, it returns, and the session
+    /// closes after their release.
+    pub(crate) fn close(self: &Arc<Self>, wait: Duration, stalled: usize) -> Call {
         let session = self.clone();
         session.closed.cancel();
         session.guards.close();
         Call::new(self.runner, Kind::Uninterrupted, async move {
-            let _ = timeout(wait, session.guards.wait()).await;
-            // Keep the connection, so that a second `close` also waits for the releases.
-            let Some(locks) = session.connected() else { return Ok(Vec::new()) };
-            Ok(texts(&locks.close(Duration::ZERO).await))
+            if stalled == 0 {
+                let _ = timeout(wait, session.guards.wait()).await;
+            } else if timeout(wait, session.until_guards_left(stalled)).await.is_ok() {
+                tokio::spawn(async move {
+                    session.guards.wait().await;
+                    session.close_engine().await
+                });
+                return Ok(Vec::new());
+            } else {
+                warn!(
+                    "other locks were still held when `wait` expired, so the block that has called `close` loses its \
+                     lock too; call `close` after that block, or on another thread"
+                );
+            }
+            Ok(session.close_engine().await)
         })
+    }
+
+    async fn until_guards_left(&self, count: usize) {
+        while self.guards.len() > count {
+            sleep(RECOUNT).await;
+        }
+    }
+
+    async fn close_engine(&self) -> Vec<String> {
+        // Keep the connection, so that a second `close` also waits for the releases.
+        let Some(locks) = self.connected() else { return Vec::new() };
+        texts(&locks.close(Duration::ZERO).await)
     }
 
     fn connect(&self) -> SharedAttempt<polylock::Locks> {
@@ -161,7 +191,7 @@ pub(crate) fn close_all() -> Vec<Call> {
             Ok(Vec::<String>::new())
         })
     });
-    Session::all().iter().map(|session| session.close(Duration::ZERO)).chain(dropped).collect()
+    Session::all().iter().map(|session| session.close(Duration::ZERO, 0)).chain(dropped).collect()
 }
 
 pub(crate) fn texts(names: &[Name]) -> Vec<String> {

@@ -213,6 +213,76 @@ def test_close_in_a_signal_handler_lets_the_job_finish(redis: Server, name: str)
     assert redis.outcomes(name) == ["done"]
 
 
+@pytest.mark.parametrize("form", ["lock", "campaign", "context manager"])
+def test_close_in_a_signal_handler_lets_the_block_finish(redis: Server, name: str, form: str) -> None:
+    locks = polylock.connect(redis.url, ttl=3)
+
+    @contextlib.contextmanager
+    def wrapped() -> Iterator[None]:
+        with locks.lock(name):
+            yield
+
+    blocks = {"lock": locks.lock(name), "campaign": locks.election(name).campaign("me")}
+    with handling(lambda *_: locks.close(0.1)), blocks.get(form, wrapped()):
+        signal.raise_signal(signal.SIGUSR1)
+        assert redis.holders(name)
+        renewals = locks.statistics().renewals
+        until(lambda: locks.statistics().renewals > renewals)
+    assert redis.holders(name) == []
+
+
+@pytest.mark.parametrize("then", ["pass", "sys.exit()", "os._exit(0)"])
+def test_close_in_a_signal_handler_waits_for_other_threads(redis: Server, name: str, then: str) -> None:
+    source = f"""
+        import signal, threading
+        entered = threading.Event()
+
+        def work():
+            with locks.lock(name + "/other", ttl="1h") as guard:
+                entered.set()
+                while guard.held:
+                    time.sleep(0.01)
+                time.sleep(0.3)
+                print("the thread has finished")
+
+        def shut_down(*_):
+            print(locks.close("1h"))
+            {then}
+
+        signal.signal(signal.SIGTERM, shut_down)
+        threading.Thread(target=work, daemon=True).start()
+        entered.wait()
+        with locks.lock(name, ttl="1h"):
+            signal.raise_signal(signal.SIGTERM)
+            assert polylock.connect(os.environ["POLYLOCK_URL"]).lock(name).locked()
+    """
+    assert redis.run_python(source, name) == "the thread has finished\n[]\n"
+    assert redis.holders(f"{name}/other") == [] and bool(redis.holders(name)) == ("os." in then)
+
+
+def test_close_warns_if_its_time_is_over_while_it_stalls_a_block(
+    redis: Server, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    locks = polylock.connect(redis.url)
+    with ThreadPoolExecutor() as pool, pytest.raises(polylock.LockLost), locks.lock(name):
+        other = pool.submit(locks.lock(f"{name}/other").acquire).result()
+        assert locks.close(0.1) == []
+        assert redis.holders(name) == redis.holders(other.name) == []
+    until(lambda: "block that has called `close`" in caplog.text)
+
+
+def test_close_releases_the_async_block_that_it_stalls(redis: Server, name: str) -> None:
+    locks = polylock.connect(redis.url)
+
+    async def main() -> None:
+        async with locks.lock(name):
+            locks.close(0.1)
+            assert redis.holders(name) == []
+
+    with pytest.raises(polylock.LockLost):
+        asyncio.run(main())
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_an_exit_counts_as_done_only_without_a_signal(is_async: bool) -> None:
     once, signals = MEMORY.once("job", per=1), [signal.SIGUSR1, signal.SIGWINCH]
