@@ -80,8 +80,8 @@ pub(crate) struct Copy {
 #[command(after_long_help = "\
 Start this command on any number of replicas. At each scheduled time, one of them runs the job.
 
-HUP reloads the file. After TERM or QUIT, polylock starts no more runs and waits for those in progress. \
-INT interrupts them.
+HUP reloads the file, so closing the terminal does not stop polylock. After TERM or QUIT, polylock starts no more \
+runs and waits for those in progress. INT interrupts them.
 
 Comments above a line set the name and the options of its job:
 

@@ -153,6 +153,9 @@ pub(crate) struct Run {
     #[arg(long, help_heading = HOLD)]
     pub(crate) label: Option<Arc<str>>,
     /// Wait at most this long for the server and the lock [default: as long as the server answers]
+    ///
+    /// A job retries an unreachable server for at least one ttl, even with a shorter time or --no-wait, so that a brief
+    /// outage does not cost a run.
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, value_parser = duration)]
     #[arg(conflicts_with = "no_wait", help_heading = WAIT)]
     pub(crate) wait: Option<Option<Duration>>,
