@@ -62,6 +62,10 @@ pub(crate) enum Event {
     Started(Pid),
     /// COMMAND was stopped by a signal.
     Stopped(Signal),
+    /// The witness reports that a member of COMMAND's group wants the terminal.
+    WantsTerminal,
+    /// The witness reports that the terminal has sent this signal to COMMAND's group.
+    Typed(Signal),
     /// COMMAND has ended soon after the supervisor received this signal. [`Event::Ended`] follows.
     Interrupted(Signal),
     /// COMMAND ended, by itself or by a signal.
@@ -213,6 +217,8 @@ impl From<Event> for u128 {
             Event::Done => (6, 0),
             Event::Interrupted(signal) => (7, signal.as_raw()),
             Event::Killing => (8, 0),
+            Event::WantsTerminal => (9, 0),
+            Event::Typed(signal) => (10, signal.as_raw()),
         };
         kind << 32 | Self::from(value.unsigned_abs())
     }
@@ -231,6 +237,8 @@ impl Event {
             6 => Some(Self::Done),
             7 => Signal::from_named_raw(value).map(Self::Interrupted),
             8 => Some(Self::Killing),
+            9 => Some(Self::WantsTerminal),
+            10 => Signal::from_named_raw(value).map(Self::Typed),
             _ => None,
         }
     }
@@ -257,6 +265,8 @@ mod tests {
             Event::Ended(Exit::Signal(15)),
             Event::Overdue,
             Event::Killing,
+            Event::WantsTerminal,
+            Event::Typed(Signal::INT),
             Event::Done,
         ] {
             assert_eq!(Event::read(event.into()), Some(event));

@@ -3,7 +3,7 @@
 //! Three processes take part. `polylock run` holds and renews the lock. It starts the [supervisor](supervisor), tells
 //! it each new deadline through a [socket](link), and receives COMMAND's status in return. The supervisor starts the
 //! [shim](shim), which asks the kernel for a parent-death signal and then executes COMMAND. The supervisor and the shim
-//! are re-executions of this binary.
+//! are re-executions of this binary. So is the [witness], which joins them if there is a [terminal].
 //!
 //! | who is killed or stopped | who ends COMMAND |
 //! | --- | --- |
@@ -27,6 +27,7 @@ mod supervisor;
 mod system;
 mod terminal;
 mod tree;
+mod witness;
 
 use std::{
     ffi::OsString,
@@ -40,9 +41,9 @@ pub(crate) use launch::{Process, Streams};
 pub(crate) use link::{Deadline, Event, Link, Order};
 pub(crate) use raise::die_of;
 pub(crate) use relay::{Relay, output_copied};
-pub(crate) use signals::{EndRequest, Signals, is_ignored};
+pub(crate) use signals::{EndRequest, Signals, asks_to_end, is_ignored};
 pub(crate) use supervisor::start;
-pub(crate) use terminal::{Stop, Terminal};
+pub(crate) use terminal::Terminal;
 pub(crate) use tree::{Tree, reap};
 
 /// Runs a helper process, such as the supervisor, if the first argument names one. Returns its exit code.
@@ -50,6 +51,7 @@ pub(crate) fn reexecuted(mut args: impl Iterator<Item = OsString>) -> Option<u8>
     match args.next()?.to_str()? {
         shim::ARGUMENT => Some(shim::become_command(args)),
         supervisor::ARGUMENT => Some(supervisor::supervise(args)),
+        witness::ARGUMENT => Some(witness::report(args)),
         raise::ARGUMENT => Some(raise::raise(args)),
         _ => None,
     }

@@ -41,20 +41,6 @@ pub(super) fn request(supervisor: &mut Command, account: &Account, directory: &P
     }
 }
 
-/// Returns `true` if this supervisor is to start COMMAND as another user.
-pub(super) fn is_requested_of(supervisor: &Command) -> bool {
-    supervisor.get_envs().any(|(name, _)| name == IDS)
-}
-
-/// Gives the supervisor of another user's command a session of its own, so that the command cannot type into the
-/// terminal of polylock.
-pub(super) fn leave_terminal() -> io::Result<()> {
-    if env::var_os(IDS).is_some() {
-        rustix::process::setsid()?;
-    }
-    Ok(())
-}
-
 /// Switches the shim to the requested user, if any, and gives `command` its environment.
 pub(super) fn enter(command: &mut Command) -> io::Result<()> {
     let Some(ids) = env::var_os(IDS) else { return Ok(()) };

@@ -8,27 +8,25 @@ use std::{
     process::Command,
 };
 
-use rustix::process::{Pid, getppid};
+use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 
-use super::{file_limit, other_user, system, terminal};
+use super::{file_limit, other_user, system, terminal::Access};
 use crate::output::{exit, log};
 
 pub(super) const ARGUMENT: &str = "__shim";
-/// The argument that makes COMMAND's process group the terminal's foreground group.
-pub(super) const FOREGROUND: &str = "foreground";
 /// This variable is set if the shim is to report its errors as JSON.
 pub(super) const LOGS_JSON: &str = "POLYLOCK_SHIM_LOGS_JSON";
 
 /// Builds the command that starts the shim, so that COMMAND is killed when `parent` dies.
-pub(super) fn command(parent: Pid, foreground: &OsStr, command: &[OsString]) -> Command {
+pub(super) fn command(parent: Pid, access: Access, command: &[OsString]) -> Command {
     let mut shim = super::this_binary();
-    shim.arg(ARGUMENT).arg(parent.as_raw_nonzero().to_string()).arg(foreground).args(command);
+    shim.arg(ARGUMENT).arg(parent.as_raw_nonzero().to_string()).arg(access.argument()).args(command);
     shim
 }
 
-/// Runs the shim, whose arguments are `__shim PARENT FOREGROUND COMMAND…`. Returns only if COMMAND cannot be executed.
+/// Runs the shim, whose arguments are `__shim PARENT ACCESS COMMAND…`. Returns only if COMMAND cannot be executed.
 pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
-    let (parent, foreground) = (args.next(), args.next());
+    let (parent, access) = (args.next(), args.next());
     let Some(program) = args.next() else { return exit::USAGE };
     let mut command = Command::new(&program);
     if env::var_os(LOGS_JSON).is_some() {
@@ -41,8 +39,9 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
         exit::complain(&format!("COMMAND is not started: {error}"));
         return exit::INTERNAL;
     }
-    if foreground.is_some_and(|foreground| foreground == FOREGROUND) {
-        terminal::take();
+    if access.is_some_and(|access| access == Access::Shared.argument()) {
+        // Wait until the witness has joined our group, and `polylock run` has had the chance to lend us the terminal.
+        let _ = kill_process(getpid(), Signal::STOP);
     }
     // `exec` also resets SIGPIPE, which Rust ignores.
     let error = command.args(args).exec();
@@ -50,7 +49,7 @@ pub(super) fn become_command(mut args: impl Iterator<Item = OsString>) -> u8 {
     if error.kind() == io::ErrorKind::NotFound { exit::NOT_FOUND } else { exit::NOT_EXECUTABLE }
 }
 
-fn die_with(parent: Option<&OsStr>) -> io::Result<()> {
+pub(super) fn die_with(parent: Option<&OsStr>) -> io::Result<()> {
     system::die_with_parent()?;
     // The kernel sends no signal if the parent has already died, so check that the parent is unchanged.
     let now = getppid().map(|pid| pid.as_raw_nonzero().to_string());

@@ -24,7 +24,8 @@ const ENDING: [Signal; 6] =
 /// Further signals that are passed on to COMMAND. polylock does not catch them before COMMAND starts.
 const OTHERS: [Signal; 3] = [Signal::TSTP, Signal::CONT, Signal::WINCH];
 
-static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| system::ignored_signals(&ENDING));
+static IGNORED: LazyLock<Vec<Signal>> =
+    LazyLock::new(|| system::ignored_signals(&[&ENDING[..], &[Signal::TSTP, Signal::TTOU]].concat()));
 
 /// A command that exits within this time after a terminating signal counts as interrupted. A later exit is considered
 /// unrelated, because many programs treat a signal such as HUP as a request to reload.
@@ -65,9 +66,9 @@ impl Signals {
         matches!(self, Self::Caught(streams) if streams.iter().any(|(caught, _)| *caught == signal))
     }
 
-    /// Starts catching the signals in [`OTHERS`] too.
+    /// Starts catching the signals in [`OTHERS`] too, except an ignored TSTP.
     pub(crate) fn add_others(&mut self) -> io::Result<()> {
-        OTHERS.into_iter().try_for_each(|signal| self.add(signal))
+        OTHERS.into_iter().filter(|signal| !is_ignored(*signal)).try_for_each(|signal| self.add(signal))
     }
 
     /// Catches one more signal, from now on.
@@ -116,13 +117,18 @@ impl EndRequest {
         }
     }
 
+    /// Returns the signal, however long ago it arrived.
+    pub(super) fn last(&self) -> Option<Signal> {
+        self.0.map(|(signal, _)| signal)
+    }
+
     /// Returns the signal if it is recent enough to have interrupted a COMMAND that exits now.
     pub(crate) fn recent(&self) -> Option<Signal> {
         self.0.filter(|(_, arrived)| Moment::now() < *arrived + TO_END).map(|(signal, _)| signal)
     }
 }
 
-fn asks_to_end(signal: Signal) -> bool {
+pub(crate) fn asks_to_end(signal: Signal) -> bool {
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].contains(&signal)
 }
 
@@ -135,7 +141,7 @@ fn poll(streams: &mut [(Signal, Stream)], context: &mut Context<'_>) -> Poll<Sig
     Poll::Pending
 }
 
-/// Whether polylock was started with this terminating signal ignored.
+/// Whether polylock was started with this signal ignored. Only the terminating signals, TSTP and TTOU are examined.
 pub(crate) fn is_ignored(signal: Signal) -> bool {
     IGNORED.contains(&signal)
 }

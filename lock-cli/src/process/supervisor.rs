@@ -6,7 +6,7 @@
 //! last process has ended. Until then, it keeps the inherited liveness descriptor of a file lock open.
 
 use std::{
-    ffi::{OsStr, OsString},
+    ffi::OsString,
     future, io,
     os::{
         fd::{AsFd, OwnedFd},
@@ -17,14 +17,19 @@ use std::{
 
 use nix::sys::signal::{SigSet, Signal as Blocked};
 use polylock::backend::{Clock, Moment, SystemClock};
-use rustix::process::{Pid, Signal, WaitStatus, getpid, getppid, kill_process_group};
+use rustix::{
+    io::Errno,
+    process::{Pid, Signal, WaitOptions, WaitStatus, getpid, getppid, kill_process_group, setsid, waitpid},
+};
 
 use super::{
     link::{self, Deadline, Event, Link, Order},
-    other_user, shim,
+    shim,
     signals::{EndRequest, Signals},
     system,
+    terminal::Access,
     tree::{Change, Tree},
+    witness,
 };
 use crate::output::exit::{self, Exit};
 
@@ -38,22 +43,20 @@ const STOP_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
 /// Starts the supervisor, which starts COMMAND if the lock is still held then.
 ///
-/// `prepare` sets COMMAND's environment. If `foreground` is set, COMMAND's group gets the terminal. `input` replaces
-/// our standard input.
+/// `prepare` sets COMMAND's environment. `input` replaces our standard input.
 pub(crate) fn start(
     command: &[OsString],
     deadline: Deadline,
-    foreground: bool,
+    access: Access,
     input: Option<OwnedFd>,
     prepare: impl FnOnce(&mut Command) -> io::Result<()>,
 ) -> io::Result<(Link, Pid)> {
     let (ours, theirs) = UnixStream::pair()?;
     let mut supervisor = super::this_binary();
-    supervisor.arg(ARGUMENT).arg(if foreground { shim::FOREGROUND } else { "" });
+    supervisor.arg(ARGUMENT).arg(access.argument());
     prepare(&mut supervisor)?;
-    // For another user's command, the supervisor gets its group from `setsid`, which fails in a process that already
-    // leads a group.
-    if !other_user::is_requested_of(&supervisor) {
+    // `setsid` fails in a process that already leads a group.
+    if access != Access::Denied {
         supervisor.process_group(0);
     }
     // The socket becomes the supervisor's standard input. COMMAND's real input is then sent through the socket.
@@ -70,17 +73,19 @@ pub(crate) fn start(
     Ok((Link::new(ours)?, Pid::from_child(&process)))
 }
 
-/// Runs the supervisor, whose arguments are `__supervisor FOREGROUND`.
+/// Runs the supervisor, whose arguments are `__supervisor ACCESS`.
 pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
-    let (Some(foreground), None) = (args.next(), args.next()) else { return exit::USAGE };
+    let Some(access) = args.next().as_deref().and_then(Access::parse) else { return exit::USAGE };
     let supervise = async {
-        other_user::leave_terminal()?;
+        if access == Access::Denied {
+            setsid()?;
+        }
         let stream = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let (first, stdin) = link::receive_first(&stream)?;
         let command = link::receive_command(&stream)?;
         let mut link = Link::new(stream)?;
         let Some(deadline) = wait_for_the_lock(&mut link, first).await else { return Ok(()) };
-        match Supervisor::start(deadline, stdin, &foreground, &command) {
+        match Supervisor::start(deadline, stdin, access, &command) {
             Ok(supervisor) => {
                 supervisor.watch(&mut link).await;
                 link.send(Event::Done);
@@ -114,6 +119,7 @@ struct Supervisor {
     clock: SystemClock,
     tree: Tree,
     command: Pid,
+    witness: Option<Pid>,
     deadline: Deadline,
     /// The process group of `polylock run`.
     job: Option<Pid>,
@@ -121,14 +127,9 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn start(
-        deadline: Deadline,
-        stdin: OwnedFd,
-        foreground: &OsStr,
-        command: &[OsString],
-    ) -> io::Result<Self> {
+    fn start(deadline: Deadline, stdin: OwnedFd, access: Access, command: &[OsString]) -> io::Result<Self> {
         let (clock, mut tree) = (SystemClock::new().map_err(io::Error::other)?, Tree::adopt()?);
-        let mut shim = shim::command(getpid(), foreground, command);
+        let mut shim = shim::command(getpid(), access, command);
         let job = getppid().and_then(system::group_of);
         let command = Pid::from_child(&shim.stdin(stdin).process_group(0).spawn()?);
         tree.group = Some(command);
@@ -136,12 +137,19 @@ impl Supervisor {
         // This also unblocks SIGCHLD if our parent had blocked it.
         let mut blocked = SigSet::all();
         blocked.thread_set_mask()?;
+        let mut witness = None;
+        if access == Access::Shared {
+            // The shim stops itself, so that the witness misses nothing.
+            let status = waitpid(Some(command), WaitOptions::UNTRACED)?;
+            status.filter(|(_, status)| status.stopped()).ok_or(Errno::INTR)?;
+            witness = witness::start(command);
+        }
         let signals = Signals::of(STOP_SIGNALS)?;
         for signal in STOP_SIGNALS.into_iter().chain([Signal::CHILD]) {
             blocked.remove(signal.as_raw().try_into()?);
         }
         blocked.thread_set_mask()?;
-        Ok(Self { clock, tree, command, deadline, job, signals })
+        Ok(Self { clock, tree, command, witness, deadline, job, signals })
     }
 
     /// Supervises COMMAND until all processes that must end with the lock have ended.
@@ -150,7 +158,13 @@ impl Supervisor {
         let (mut command_runs, mut ending) = (true, false);
         let (mut command_is_stopped, mut job_is_stopped) = (false, false);
         let mut end_request = EndRequest::default();
+        let mut unreported = None;
         loop {
+            // Report the end of COMMAND only after the witness has reported any signal that caused it.
+            match (unreported, self.witness) {
+                (Some(_), Some(witness)) => witness::dismiss(witness),
+                _ => unreported.take().into_iter().for_each(|event| link.send(event)),
+            }
             // Read the clock before the socket. Otherwise, if this process were suspended in between, it would compare
             // the new time with an outdated deadline.
             let now = self.clock.now();
@@ -206,10 +220,17 @@ impl Supervisor {
                         {
                             link.send(Event::Interrupted(signal));
                         }
-                        link.send(event);
+                        if command_runs {
+                            link.send(event);
+                        } else {
+                            unreported = Some(event);
+                        }
                         if !command_runs && ending {
                             self.end_what_left_the_group();
                         }
+                    }
+                    Change::Child(child, status) if status.exited() || status.signaled() => {
+                        self.witness.take_if(|witness| *witness == child);
                     }
                     Change::Child(..) => {}
                 },
@@ -266,8 +287,15 @@ mod tests {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let (mut ours, mut theirs) = (Link::new(ours).unwrap(), Link::new(theirs).unwrap());
         let deadline = Deadline::new(clock.now(), Duration::from_secs(60));
-        let supervisor =
-            Supervisor { clock, tree, command, deadline, job: None, signals: Signals::of([]).unwrap() };
+        let supervisor = Supervisor {
+            clock,
+            tree,
+            command,
+            witness: None,
+            deadline,
+            job: None,
+            signals: Signals::of([]).unwrap(),
+        };
         let overdue = async { while ours.event().await != Some(Event::Overdue) {} };
         tokio::select! {
             () = supervisor.watch(&mut theirs) => panic!("COMMAND still runs"),

@@ -1,141 +1,279 @@
-//! Job control: lends the terminal to COMMAND's process group, takes it back, and handles Ctrl-Z.
+//! How polylock and COMMAND share a terminal.
 //!
-//! COMMAND runs in its own process group, so the kernel would stop it when it reads the terminal or changes the
-//! terminal's modes. polylock therefore makes that group the foreground group. If standard input and output are both
-//! the terminal, this happens before COMMAND starts. Otherwise, polylock waits until COMMAND is stopped for using the
-//! terminal, because another member of the pipeline (`polylock run … | less`) may need the terminal itself.
+//! COMMAND has its own process group, so that `kill 0` spares its caller and no signal reaches it twice. Our group
+//! contains polylock and whatever the shell has started with it, such as a calling script or a pager. A terminal serves
+//! only one group at a time, so this module makes the two groups act as one job:
+//!
+//! - **The terminal goes to whichever group asks for it.** A process asks by using the terminal, for which the kernel
+//!   stops its group with TTIN or TTOU. If standard input and output are both the terminal, COMMAND has it from the
+//!   start, because programs such as top(1) fail if they have to ask.
+//! - **The terminal is never taken from an outsider,** such as the shell. A request then waits for `fg`.
+//! - **A request does not stop polylock,** which must renew the lock. The exception is a polylock that the shell itself
+//!   runs in the background, because the shell would otherwise not learn that the job has stopped.
+//! - **Ctrl-Z stops both groups.** However, pausing a COMMAND that does not use the terminal stops neither our caller
+//!   nor that caller's other commands.
+//! - **Ctrl-C interrupts both groups.** If only COMMAND's group receives it, our group gets it once COMMAND has ended.
+//!   A plain run that then succeeds was not interrupted: its user has only cancelled a query, for example. The same
+//!   goes for Ctrl-\ and a hang-up.
+//! - **The jobs of a crontab have no terminal,** as under cron.
+//!
+//! On Linux, a [witness](super::witness) reports the signals that COMMAND's group receives. Elsewhere, we see only those
+//! that stop or kill COMMAND itself. `tests/cli/terminal/situations.rs` compares the result with flock(1).
 
 use std::{
+    ffi::OsStr,
     fs::File,
+    future,
     io::{self, IsTerminal},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
 };
 
-use nix::sys::signal::{SigSet, Signal as Blocked};
+use nix::sys::signal::{SigSet, SigmaskHow, Signal as Blocked};
 use rustix::{
-    process::{Pid, Signal},
+    io::Errno,
+    process::{
+        Pid, Signal, getppid, kill_current_process_group, kill_process_group, test_kill_process_group,
+    },
     termios::{tcgetpgrp, tcsetpgrp},
 };
 
-use super::system;
+use super::{
+    launch::{Process, Streams},
+    signals::{EndRequest, Signals, is_ignored},
+    system, witness,
+};
 use crate::output::exit::Exit;
 
-const DEVICE: &str = "/dev/tty";
+/// How long a request of our group waits for each attempt. If the request has also stopped our caller, the shell takes
+/// the terminal in this time. Continuing the caller sooner could leave it reading the input that is meant for the shell.
+const REQUEST_DELAY: Duration = Duration::from_millis(100);
 
-/// The controlling terminal, if there is one.
-#[derive(Debug)]
-pub(crate) struct Terminal {
-    device: Option<File>,
-    lent: bool,
-    lend_again: bool,
+/// Whether TTIN and TTOU have lost their default action, which also affects the later runs of `--repeat`.
+static CATCHES_REQUESTS: AtomicBool = AtomicBool::new(false);
+
+/// How COMMAND is related to polylock's terminal.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// There is no terminal.
+    #[default]
+    Absent,
+    /// COMMAND can use the terminal. It starts stopped, until [`Terminal::started`] continues it.
+    Shared,
+    /// COMMAND runs in another session, so that it can neither wait for the terminal nor type into it.
+    Denied,
 }
 
-/// What to do with a stopped COMMAND.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stop {
-    Continue,
-    Leave,
-    /// Stop our process group as well.
-    Together,
+impl Access {
+    /// Returns the argument that stands for this access in the command lines of our helper processes.
+    pub(super) fn argument(self) -> &'static str {
+        match self {
+            Self::Absent => "plain",
+            Self::Shared => "terminal",
+            Self::Denied => "detached",
+        }
+    }
+
+    pub(super) fn parse(argument: &OsStr) -> Option<Self> {
+        [Self::Absent, Self::Shared, Self::Denied].into_iter().find(|access| argument == access.argument())
+    }
+}
+
+/// The controlling terminal, during one run of COMMAND.
+#[derive(Debug, Default)]
+pub(crate) struct Terminal {
+    pub(crate) access: Access,
+    /// The terminal, if COMMAND shares it.
+    device: Option<File>,
+    /// COMMAND's process group, once it has started.
+    command: Option<Pid>,
+    is_lent: bool,
+    /// Whether COMMAND has ever had the terminal, or asked for it.
+    is_interactive: bool,
+    lends_on_resume: bool,
+    /// Whether our group has received Ctrl-Z, and has not been continued yet.
+    is_suspended: bool,
+    /// The signals with which our group asks for the terminal, once we catch them.
+    requests: Option<Signals>,
+    is_wanted_back: bool,
+    /// The last signal that the terminal has sent to COMMAND's group.
+    typed: EndRequest,
+    /// The typed signal that has interrupted COMMAND.
+    interruption: Option<Signal>,
 }
 
 impl Terminal {
-    pub(crate) fn open() -> Self {
-        Self { device: File::open(DEVICE).ok(), lent: false, lend_again: false }
-    }
-
-    /// Returns a placeholder for a COMMAND that must not get the terminal.
-    pub(crate) fn none() -> Self {
-        Self { device: None, lent: false, lend_again: false }
-    }
-
-    /// Returns `true` if COMMAND's group should [take] the terminal at startup, because we are in the foreground and
-    /// not in a pipeline.
-    pub(crate) fn lend_at_start(&mut self) -> bool {
-        self.lent = io::stdin().is_terminal() && io::stdout().is_terminal() && self.is_ours();
-        self.lent
-    }
-
-    /// Decides what to do after COMMAND was stopped by a signal.
-    ///
-    /// If COMMAND was stopped for using the terminal, it gets the terminal and continues. Otherwise, our process group
-    /// must stop too, so that the shell notices and the user can resume the job. The lock is not renewed while we are
-    /// stopped.
-    pub(crate) fn stopped(&mut self, signal: Signal, group: Pid) -> Stop {
-        let wants_it = signal == Signal::TTIN || signal == Signal::TTOU;
-        if wants_it && self.lend(group) {
-            return Stop::Continue;
+    /// Opens the terminal, if there is one. Call this before starting the supervisor.
+    pub(crate) fn open(process: &Process) -> Self {
+        let mut terminal = Self::default();
+        match (File::open("/dev/tty"), &process.streams) {
+            _ if process.user.is_some() => terminal.access = Access::Denied,
+            (Ok(_), Streams::Piped { .. }) => terminal.access = Access::Denied,
+            (Ok(device), Streams::Inherited) => {
+                (terminal.access, terminal.device) = (Access::Shared, Some(device));
+                // This also lets COMMAND ask inside `$(…)`, where bash ignores TTIN: `exec` resets a caught signal.
+                if has_caller() || CATCHES_REQUESTS.load(Ordering::Relaxed) {
+                    terminal.catch_requests();
+                }
+            }
+            (Err(_), _) => {}
         }
-        if self.device.is_none() {
-            return Stop::Leave;
+        terminal
+    }
+
+    /// Lets COMMAND begin in this process group.
+    pub(crate) fn started(&mut self, command: Pid) {
+        self.command = Some(command);
+        if self.access == Access::Shared {
+            if io::stdin().is_terminal() && io::stdout().is_terminal() {
+                self.lend();
+            }
+            self.continue_command();
+        }
+    }
+
+    /// Handles a request from COMMAND's group. Returns `false` if the job is in the background.
+    pub(crate) fn requested(&mut self) -> bool {
+        self.is_interactive = true;
+        let is_lent = self.lend();
+        if is_lent {
+            self.continue_command();
+        }
+        is_lent
+    }
+
+    /// Handles the requests from our own group, and never returns. The future may be dropped at any time.
+    pub(crate) async fn serve_own_group(&mut self) {
+        loop {
+            if !self.is_wanted_back {
+                let Some(requests) = &mut self.requests else { return future::pending().await };
+                requests.next().await;
+                self.is_wanted_back = true;
+            }
+            tokio::time::sleep(REQUEST_DELAY).await;
+            if self.give(system::own_group()) {
+                self.is_wanted_back = false;
+                let _ = kill_current_process_group(Signal::CONT);
+            }
+        }
+    }
+
+    /// Handles a stop of COMMAND. Returns `true` if the supervisor must stop our group too, so that the shell notices
+    /// and the user can resume the job. The lock is not renewed while we are stopped.
+    pub(crate) fn stopped(&mut self, signal: Signal) -> bool {
+        let is_request = signal == Signal::TTIN || signal == Signal::TTOU;
+        // Programs that use the terminal, such as top(1), answer Ctrl-Z by sending STOP to themselves.
+        let is_only_paused =
+            signal == Signal::STOP && !self.is_interactive && !self.is_suspended && has_caller();
+        if self.device.is_none() || is_only_paused || is_request && self.requested() {
+            return false;
         }
         if !system::has_job_control() {
             // Without job control, no shell could continue us, so ignore Ctrl-Z as the kernel would.
-            return if signal == Signal::TSTP { Stop::Continue } else { Stop::Leave };
+            if signal == Signal::TSTP {
+                self.continue_command();
+            }
+            return false;
         }
-        self.lend_again = self.lent || wants_it;
+        self.lends_on_resume = self.is_lent || !self.is_suspended;
         self.take_back();
-        Stop::Together
+        // Pass a request on as the kernel would, so that an outer polylock can lend us the terminal. That must stop
+        // either our caller or us.
+        let is_passed_on = is_request && (has_caller() || self.requests.is_none());
+        if is_passed_on {
+            let _ = kill_current_process_group(signal);
+        }
+        !is_passed_on
     }
 
-    /// Lends the terminal again after a stop. Call this before continuing COMMAND.
-    pub(crate) fn resumed(&mut self, group: Pid) {
-        if std::mem::take(&mut self.lend_again) {
-            self.lend(group);
+    /// Notes a signal that we have received. Call this before passing it on to COMMAND.
+    pub(crate) fn received(&mut self, signal: Signal) {
+        self.is_suspended |= signal == Signal::TSTP;
+        if signal == Signal::CONT {
+            (self.is_suspended, self.is_wanted_back) = (false, false);
+            if std::mem::take(&mut self.lends_on_resume) {
+                self.lend();
+            }
         }
     }
 
-    /// Takes the terminal back.
-    pub(crate) fn take_back(&mut self) {
-        if let Some(device) = &self.device
-            && self.lent
-            && let Some(own) = system::own_group()
-        {
-            let _ = set_foreground(device, own);
+    /// Notes a signal that the terminal has sent to COMMAND's group.
+    pub(crate) fn typed(&mut self, signal: Signal) {
+        self.typed.note(signal);
+    }
+
+    /// Returns the signal from the terminal that has interrupted COMMAND, if any.
+    pub(crate) fn exited(&mut self, exit: Exit, is_job: bool) -> Option<Signal> {
+        let caught = self.typed.recent().filter(|_| is_job || exit != Exit::Code(0));
+        let is_fatal = |key: &Signal| self.is_lent && exit == Exit::Signal(key.as_raw());
+        self.interruption = caught.or([Signal::INT, Signal::QUIT].into_iter().find(is_fatal));
+        self.interruption
+    }
+
+    /// Takes the terminal back, and passes on the signal that our group has missed. If the run `repeats`, that signal
+    /// ends the repetition even if COMMAND has taken long to exit.
+    pub(crate) fn close(&mut self, repeats: bool) {
+        self.take_back();
+        let missed = self.interruption.or(self.typed.last().filter(|_| repeats));
+        let marker = missed.or(self.typed.recent()).map(|_| witness::WAS_TYPED);
+        for signal in missed.into_iter().chain(marker) {
+            let _ = kill_current_process_group(signal);
         }
-        self.lent = false;
     }
 
-    /// Returns the signal that ended COMMAND if it may have come from the keyboard. Such a signal has reached COMMAND's
-    /// whole group, but no other process.
-    pub(crate) fn typed(&self, exit: Exit) -> Option<Signal> {
-        let Exit::Signal(signal) = exit else { return None };
-        [Signal::INT, Signal::QUIT].into_iter().find(|key| self.lent && key.as_raw() == signal)
+    fn catch_requests(&mut self) {
+        CATCHES_REQUESTS.store(true, Ordering::Relaxed);
+        let signals = [Signal::TTIN, Signal::TTOU].into_iter().filter(|signal| !is_ignored(*signal));
+        self.requests = self.requests.take().or_else(|| Signals::of(signals).ok());
     }
 
-    /// Lends the terminal to `group` if we are in the foreground. This can be needed twice, because a slow shell may
-    /// put us in the foreground after we have already lent the terminal.
-    fn lend(&mut self, group: Pid) -> bool {
-        let lent = self.is_ours()
-            && self.device.as_ref().is_some_and(|device| set_foreground(device, group).is_ok());
-        self.lent |= lent;
-        lent
+    fn continue_command(&self) {
+        let _ = self.command.map(|group| kill_process_group(group, Signal::CONT));
     }
 
-    fn is_ours(&self) -> bool {
-        let foreground = self.device.as_ref().and_then(|device| tcgetpgrp(device).ok());
-        foreground.is_some() && foreground == system::own_group()
+    fn lend(&mut self) -> bool {
+        if self.is_within_the_job() {
+            self.catch_requests();
+        }
+        self.give(self.command)
+    }
+
+    fn take_back(&mut self) {
+        if self.is_lent {
+            self.give(system::own_group());
+        }
+    }
+
+    /// Gives the terminal to one of the two groups. Returns `false` if an outsider has it.
+    fn give(&mut self, group: Option<Pid>) -> bool {
+        let (Some(device), Some(to)) = (&self.device, group) else { return false };
+        let is_given = self.is_within_the_job() && set_foreground(device, to).is_ok();
+        self.is_lent = is_given && group == self.command;
+        self.is_interactive |= self.is_lent;
+        is_given
+    }
+
+    /// Returns `true` unless an outsider has the terminal. COMMAND may have passed it on to a group of its own, as an
+    /// interactive shell does, and that group may be gone.
+    fn is_within_the_job(&self) -> bool {
+        let Some(Ok(foreground)) = self.device.as_ref().map(tcgetpgrp) else { return false };
+        let is_member = |process| system::group_of(process) == Some(foreground);
+        [system::own_group(), self.command].contains(&Some(foreground))
+            || self.is_lent
+                && (test_kill_process_group(foreground) == Err(Errno::SRCH)
+                    || system::descendants(&[]).is_ok_and(|all| all.into_iter().any(is_member)))
     }
 }
 
-/// Makes the caller's group the terminal's foreground.
-pub(super) fn take() {
-    if let (Ok(device), Some(group)) = (File::open(DEVICE), system::own_group()) {
-        let _ = set_foreground(&device, group);
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        self.take_back();
-    }
+/// Returns `true` if our parent is in our group, as a script is. A shell with job control is not.
+fn has_caller() -> bool {
+    getppid().and_then(system::group_of) == system::own_group()
 }
 
 /// Sets the terminal's foreground group. TTOU is blocked meanwhile, because the kernel would otherwise stop a caller in
 /// the background.
 fn set_foreground(device: &File, group: Pid) -> io::Result<()> {
-    let mut blocked = SigSet::empty();
-    blocked.add(Blocked::SIGTTOU);
-    let before = blocked.thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK)?;
+    let before = SigSet::from(Blocked::SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     let result = tcsetpgrp(device, group);
     before.thread_set_mask()?;
     Ok(result?)

@@ -10,21 +10,21 @@ use polylock::{
 };
 use rustix::{
     io::{FdFlags, fcntl_setfd},
-    process::{Pid, Signal, kill_current_process_group},
+    process::{Pid, Signal},
 };
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 
 use super::{
     environment::{self, Variables},
-    plan::Plan,
+    plan::{Plan, Trigger},
     work::Work,
 };
 use crate::{
     connect::server::Server,
     output::exit::{self, Exit, Failure, INTERNAL},
     process::{
-        self, Deadline, EndRequest, Event, Link, Order, Process, Relay, Signals, Stop, Streams, Terminal,
-        Tree, is_ignored,
+        self, Deadline, EndRequest, Event, Link, Order, Process, Relay, Signals, Streams, Terminal, Tree,
+        asks_to_end, is_ignored,
     },
 };
 
@@ -48,6 +48,7 @@ pub(super) struct Run<'a> {
     process: &'a Process,
     variables: Variables,
     guard: Option<&'a Guard>,
+    trigger: Option<&'a Trigger>,
     liveness: Option<&'a OwnedFd>,
     /// How long the command has to stop.
     grace: Duration,
@@ -61,7 +62,7 @@ impl<'a> Run<'a> {
         let slot = work.job().map(Job::slot);
         let variables = environment::of_holder(plan, server, guard, slot);
         let run = Self::without_lock(&plan.name, &plan.process, variables, guard.grace());
-        Self { guard: Some(guard), liveness: server.liveness.as_ref(), ..run }
+        Self { guard: Some(guard), trigger: Some(&plan.trigger), liveness: server.liveness.as_ref(), ..run }
     }
 
     /// Prepares a command that holds no lock, and is stopped only by its timeout, a signal or the exit of polylock.
@@ -71,7 +72,7 @@ impl<'a> Run<'a> {
         variables: Variables,
         grace: Duration,
     ) -> Self {
-        Self { name, process, variables, guard: None, liveness: None, grace }
+        Self { name, process, variables, guard: None, trigger: None, liveness: None, grace }
     }
 
     /// Runs the command, and returns once all processes that must end with the lock have ended.
@@ -165,13 +166,13 @@ impl<'a> Running<'a> {
     ) -> Result<Self, Failure> {
         let failed = |error| Failure::not_started(&run.process.command[0], &error);
         signals.add_others().map_err(failed)?;
-        let (tree, mut terminal) = match run.process.streams {
-            Streams::Inherited => (Tree::adopt(), Terminal::open()),
-            Streams::Piped { .. } => (Tree::beside_others(), Terminal::none()),
+        let tree = match run.process.streams {
+            Streams::Inherited => Tree::adopt(),
+            Streams::Piped { .. } => Tree::beside_others(),
         };
         let input = run.process.open_input().map_err(failed)?;
         let tree = tree.map_err(failed)?;
-        let foreground = terminal.lend_at_start();
+        let terminal = Terminal::open(run.process);
         if let Some(liveness) = run.liveness {
             // Let child processes inherit the liveness descriptor. The supervisor keeps it open until all of COMMAND
             // has ended. COMMAND and its descendants also keep it open, in case the supervisor is killed together with
@@ -180,7 +181,7 @@ impl<'a> Running<'a> {
         }
         let deadline = run.deadline(clock.now());
         let prepare = |command: &mut Command| run.process.prepare(command, &run.variables, relay);
-        let supervisor = process::start(&run.process.command, deadline, foreground, input, prepare);
+        let supervisor = process::start(&run.process.command, deadline, terminal.access, input, prepare);
         let (supervisor, supervisor_pid) = supervisor.map_err(failed)?;
         Ok(Self { run, turn, supervisor, supervisor_pid, deadline, tree, terminal, signals, clock })
     }
@@ -188,16 +189,7 @@ impl<'a> Running<'a> {
     /// Waits for the end of COMMAND, and takes the terminal back.
     async fn wait(mut self) -> Result<End, Failure> {
         let end = self.watch().await;
-        let typed = match end {
-            Ok(End::Exit(exit) | End::Interrupted(exit, _)) => self.terminal.typed(exit),
-            _ => None,
-        };
-        self.terminal.take_back();
-        if let Some(signal) = typed {
-            // Send the keyboard signal to our own process group too. Without polylock in between, the calling script
-            // would have received that signal.
-            let _ = kill_current_process_group(signal);
-        }
+        self.terminal.close(self.run.trigger.is_some_and(Trigger::repeats));
         // Reap the supervisor ourselves, because the first process of a container may not reap orphans.
         self.tree.reap(self.supervisor_pid).await;
         end
@@ -224,9 +216,20 @@ impl<'a> Running<'a> {
                         let error = std::io::Error::from_raw_os_error(errno);
                         return Err(Failure::not_started(&run.process.command[0], &error));
                     }
-                    Some(Event::Started(group)) => (self.tree.group, self.turn) = (Some(group), None),
-                    Some(Event::Stopped(signal)) => self.stopped(signal),
-                    Some(Event::Interrupted(signal)) if is_ignored(signal) => {}
+                    Some(Event::Started(group)) => {
+                        (self.tree.group, self.turn) = (Some(group), None);
+                        self.terminal.started(group);
+                    }
+                    Some(Event::Stopped(signal)) => {
+                        tracing::info!(?signal, "COMMAND was stopped");
+                        if self.terminal.stopped(signal) {
+                            // The supervisor stops us, so that it can continue us if somebody continues only COMMAND.
+                            self.supervisor.send(Order::Stop);
+                        }
+                    }
+                    Some(Event::WantsTerminal) => _ = self.terminal.requested(),
+                    Some(Event::Interrupted(signal) | Event::Typed(signal)) if is_ignored(signal) => {}
+                    Some(Event::Typed(signal)) => self.terminal.typed(signal),
                     Some(Event::Interrupted(signal)) => end_request.note(signal),
                     Some(Event::Ended(exit)) => {
                         let end = self.exited(exit, end_request).await;
@@ -258,6 +261,7 @@ impl<'a> Running<'a> {
                     self.deadline = run.deadline(self.clock.now());
                     self.supervisor.send(Order::Until(self.deadline));
                 }
+                () = self.terminal.serve_own_group() => {}
                 signal = self.signals.next(), if self.tree.group.is_some() => match run.process.drain {
                     // Ignore a second TERM, because the signal often arrives twice: once for the process group, and
                     // once forwarded by a parent.
@@ -285,12 +289,13 @@ impl<'a> Running<'a> {
             end_request.note(signal);
             self.tree.signal(signal);
         }
-        let interruption = end_request.recent();
+        let typed = self.terminal.exited(exit, self.run.trigger.is_some_and(Trigger::is_job));
+        let interruption = end_request.recent().or(typed);
         if let (Exit::Code(_), None) = (exit, interruption) {
             self.supervisor.send(Order::Leave);
         } else {
-            // Send TERM to the group unless a terminating signal or a keyboard signal has already reached it.
-            if interruption.is_none() && self.terminal.typed(exit).is_none() {
+            // Send TERM to the group unless a terminating signal has already reached it.
+            if interruption.is_none() {
                 self.tree.signal(Signal::TERM);
             }
             self.end(self.clock.now()).await;
@@ -298,24 +303,13 @@ impl<'a> Running<'a> {
         interruption.map_or(End::Exit(exit), |signal| End::Interrupted(exit, signal))
     }
 
-    fn stopped(&mut self, signal: Signal) {
-        let Some(group) = self.tree.group else { return };
-        match self.terminal.stopped(signal, group) {
-            Stop::Continue => self.pass_on(Signal::CONT),
-            Stop::Leave => {}
-            // Ask the supervisor to stop us, so that it can also continue us if somebody continues only COMMAND.
-            Stop::Together => self.supervisor.send(Order::Stop),
-        }
-        tracing::info!(?signal, "COMMAND was stopped");
-    }
-
     fn pass_on(&mut self, signal: Signal) {
-        if signal == Signal::CONT
-            && let Some(group) = self.tree.group
-        {
-            self.terminal.resumed(group);
-        }
+        self.terminal.received(signal);
         self.tree.signal(signal);
+        // A stopped process would not act on the signal.
+        if asks_to_end(signal) {
+            self.tree.signal(Signal::CONT);
+        }
     }
 
     /// Terminates COMMAND and its descendants. `since` is when the lock was lost or no longer needed.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::signal::SigSet;
 use rustix::process::Signal;
 
-use crate::support::{Process, TestDir, hold, pid_in, polylock, runs, until};
+use crate::support::{Process, TestDir, hold, is_stopped, pid_in, polylock, runs, until};
 
 /// A script that logs the name of every signal that it receives, and exits shortly after TERM.
 const LISTENER: &str = r#"
@@ -58,6 +58,19 @@ fn a_command_that_does_not_catch_a_signal_dies_of_it_with_all_its_children() {
         assert_eq!(run.code(), Some(128 + number));
         assert!(!runs(child), "{signal:?}");
     }
+}
+
+#[test]
+fn term_ends_a_stopped_command() {
+    let dir = TestDir::new();
+    // Use `setsid`, because in a developer's terminal the stop could spread to the tests.
+    let mut run = std::process::Command::new("setsid");
+    run.arg(polylock().get_program()).args(["run", "n", "--", "sh", "-c", "echo $$ > pid; kill -STOP $$"]);
+    let mut run = Process::start(run.env("POLYLOCK_URL", dir.url()).current_dir(dir.path("")));
+    let command = pid_in(&dir.path("pid"));
+    until("COMMAND is stopped", || is_stopped(command));
+    run.signal(Signal::TERM);
+    assert_eq!(run.code(), Some(143));
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod procfs;
 
 use std::{collections::HashMap, io, path::PathBuf};
 
+use nix::sys::{signal::SigSet, signalfd::SignalFd};
 use rustix::{
     process::{self, DumpableBehavior, Gid, Pid, Signal, Uid},
     thread,
@@ -13,6 +14,7 @@ use self::procfs::Stat;
 
 pub(crate) const ADOPTS_ORPHANS: bool = true;
 pub(crate) const CHANGES_USERS: bool = true;
+pub(crate) const HAS_WITNESS: bool = true;
 
 /// Returns a path to this binary that works even if the file has been moved or replaced.
 pub(crate) fn this_binary() -> PathBuf {
@@ -49,6 +51,13 @@ pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
     signals.iter().copied().filter(|signal| mask & (1 << (signal.as_raw() - 1)) != 0).collect()
+}
+
+/// Waits for blocked signals, and says of each whether it comes from the kernel, as those of a terminal do.
+pub(crate) fn blocked_signals() -> io::Result<impl Iterator<Item = (Signal, bool)>> {
+    Ok(SignalFd::new(&SigSet::all())?.filter_map(|info| {
+        Some((Signal::from_named_raw(info.ssi_signo.cast_signed())?, info.ssi_code == nix::libc::SI_KERNEL))
+    }))
 }
 
 /// Returns all descendants of this process, except `others` and their descendants. The result is empty without `/proc`.

@@ -8,8 +8,8 @@ use nix::unistd;
 use rustix::process::Pid;
 
 pub(super) use self::this::{
-    ADOPTS_ORPHANS, CHANGES_USERS, adopt_orphans, become_user, descendants, die_with_parent, has_job_control,
-    ignored_signals, leave_no_core, this_binary,
+    ADOPTS_ORPHANS, CHANGES_USERS, HAS_WITNESS, adopt_orphans, become_user, blocked_signals, descendants,
+    die_with_parent, has_job_control, ignored_signals, leave_no_core, this_binary,
 };
 
 /// Returns the ID of our process group, or `None` if its leader is in another PID namespace.

@@ -11,6 +11,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, setrlimit};
 
 pub(crate) const ADOPTS_ORPHANS: bool = false;
 pub(crate) const CHANGES_USERS: bool = false;
+pub(crate) const HAS_WITNESS: bool = false;
 
 pub(crate) fn this_binary() -> PathBuf {
     std::env::current_exe().unwrap_or_else(|_| "polylock".into())
@@ -43,6 +44,10 @@ pub(crate) fn ignored_signals(signals: &[Signal]) -> Vec<Signal> {
     let said = shell.output().map(|output| output.stdout).unwrap_or_default();
     let said = String::from_utf8_lossy(&said);
     said.lines().filter_map(|number| Signal::from_named_raw(number.parse().ok()?)).collect()
+}
+
+pub(crate) fn blocked_signals() -> io::Result<std::iter::Empty<(Signal, bool)>> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 pub(crate) fn descendants(_others: &[Pid]) -> io::Result<Vec<Pid>> {

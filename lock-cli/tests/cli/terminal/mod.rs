@@ -1,5 +1,8 @@
 //! Interactive commands, at a terminal and under a shell with job control.
 
+#[cfg(all(target_os = "linux", not(polylock_portable)))]
+mod situations;
+
 use std::{
     fs::File,
     io::{Read, Write},
@@ -249,7 +252,7 @@ struct Shell {
     keyboard: File,
     screen: Arc<Mutex<String>>,
     dir: TestDir,
-    _process: Process,
+    process: Process,
 }
 
 impl Shell {
@@ -281,7 +284,7 @@ impl Shell {
                 shown.lock().unwrap().push_str(&String::from_utf8_lossy(&piece[..length]));
             }
         });
-        let mut shell = Self { keyboard: terminal.into(), screen, dir, _process: process };
+        let mut shell = Self { keyboard: terminal.into(), screen, dir, process };
         shell.shows("$ ");
         shell
     }
