@@ -183,8 +183,8 @@ impl Requests {
         answer.await.map_err(|error| error.during(doing, name))
     }
 
-    /// Releases a claim in any state, and retries until the server answers or `until` has passed. A permanent error
-    /// stops the retries unless `despite_refusals` is set.
+    /// Releases a claim in any state, and retries until the server answers or `until` has passed. Unless the release
+    /// `is_urgent`, a permanent error stops the retries, and flow control may skip some of them.
     ///
     /// The timeout doubles whenever a request times out. Otherwise, a release that needs a new connection or several
     /// round trips might never succeed on a slow server.
@@ -192,7 +192,7 @@ impl Requests {
         &self,
         claim: &Claim,
         until: Moment,
-        despite_refusals: bool,
+        is_urgent: bool,
         place: ReleaseIn,
     ) -> Result<Release> {
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
@@ -206,6 +206,9 @@ impl Requests {
             if self.clock.now() >= timeout_at {
                 timeout = (timeout * 2).min(self.timeout * MAX_RELEASE_TIMEOUTS);
             }
+            if place != ReleaseIn::Caller {
+                self.flow.release_ended(answer.is_ok());
+            }
             let error = match answer {
                 // After a retry, report the claim as removed even if it was absent, because an earlier attempt has most
                 // probably removed it.
@@ -214,11 +217,16 @@ impl Requests {
                 Err(error) => error,
             };
             repeated = true;
-            let again = self.clock.now() + backoff.pause();
-            if !(error.is_worth_retrying() || despite_refusals) || again >= until {
-                return Err(error);
+            loop {
+                let again = self.clock.now() + backoff.pause();
+                if !(error.is_worth_retrying() || is_urgent) || again >= until {
+                    return Err(error);
+                }
+                self.clock.sleep_until(again).await;
+                if is_urgent || place == ReleaseIn::Caller || self.flow.may_repeat_release() {
+                    break;
+                }
             }
-            self.clock.sleep_until(again).await;
         }
     }
 

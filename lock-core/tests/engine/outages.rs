@@ -1,8 +1,8 @@
-//! Tests when the tasks that wait for one lock without a timeout give up on a server that is down.
+//! Tests when the waits without a timeout give up on a server that is down, and what failed tries cost it.
 
 use std::time::Duration;
 
-use lock_core::{Lock, Result};
+use lock_core::{Lock, Options, Result};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -11,7 +11,7 @@ use tokio::{
 use crate::support::{
     TTL, World,
     faulty::{Injection, RequestKind},
-    secs,
+    millis, secs,
 };
 
 const LEASE: Duration = Duration::from_secs(11);
@@ -104,5 +104,46 @@ async fn the_waiters_of_a_pool_give_up_after_the_lease_of_its_locks() {
     };
     for wait in (0..10).map(wait).collect::<Vec<_>>() {
         assert_fails_after(wait, 12 * LEASE).await;
+    }
+}
+
+/// A read-only SQL server fails each acquire and each release, and each failure costs a new login.
+#[tokio::test(start_paused = true)]
+async fn the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them() {
+    const TRIES: usize = 60;
+    let world = World::new();
+    let (locks, script) = world.client_with(Options::default());
+    script.always(RequestKind::Acquire, Injection::LoseReply);
+    script.always(RequestKind::Release, Injection::Refuse);
+    for number in 0..TRIES {
+        locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+        sleep(millis(250)).await;
+    }
+    sleep(secs(10)).await;
+    let releases = script.calls(RequestKind::Release);
+    assert!((TRIES..4 * TRIES).contains(&releases), "{releases} releases");
+    assert_eq!(world.store.lock_count(), TRIES);
+    script.heal();
+    sleep(secs(2)).await;
+    assert_eq!(world.store.lock_count(), 0);
+}
+
+/// Only one shard of a cluster may be down, so its failures must not keep the other shards' claims from being released.
+#[tokio::test(start_paused = true)]
+async fn failed_releases_are_repeated_immediately_if_they_are_few_or_the_server_has_answered_since() {
+    for (tries, answers, left) in [(7, false, 0), (8, false, 8), (8, true, 0)] {
+        let world = World::new();
+        let (locks, script) = world.client();
+        for number in 0..tries {
+            script.next(RequestKind::Acquire, Injection::LoseReply);
+            script.next(RequestKind::Release, Injection::Refuse);
+            locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+        }
+        sleep(millis(1)).await;
+        if answers {
+            locks.lock("x").unwrap().acquire().await.unwrap().release().await.unwrap();
+        }
+        sleep(millis(12)).await;
+        assert_eq!(world.store.lock_count(), left, "{tries} tries, answers: {answers}");
     }
 }
