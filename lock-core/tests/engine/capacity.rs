@@ -21,7 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::logging::Log;
+use crate::support::Log;
 use crate::support::faulty::{Faulty, Injection, RequestKind, Script};
 use crate::support::{TTL, World, millis};
 

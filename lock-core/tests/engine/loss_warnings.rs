@@ -4,13 +4,10 @@ use lock_core::{Ended, Error, Loss, Name};
 use tokio::time::sleep;
 use tracing::Level;
 
-use crate::{
-    logging::Log,
-    support::{
-        TTL, World,
-        faulty::{Injection, RequestKind},
-        secs,
-    },
+use crate::support::{
+    Log, TTL, World,
+    faulty::{Injection, RequestKind},
+    secs,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

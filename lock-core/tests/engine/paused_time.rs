@@ -12,10 +12,7 @@ use tokio::{
     time::{Instant, advance, sleep, timeout},
 };
 
-use crate::{
-    logging::Log,
-    support::{millis, secs},
-};
+use crate::support::{Log, millis, secs};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -126,7 +123,7 @@ async fn an_hourly_job_is_due_again_after_an_hour() {
     let store = Memory::new();
     for _ in 0..4 {
         let slot = Slot::every(HOUR).unwrap();
-        crate::recipes::due(&open(&store), &slot).await.complete().await.unwrap();
+        crate::support::due(&open(&store), &slot).await.complete().await.unwrap();
         assert!(matches!(open(&store).once(&slot).await.unwrap(), Once::Done(_)));
         sleep(HOUR).await;
     }

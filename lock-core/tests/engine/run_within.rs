@@ -4,7 +4,7 @@ use std::{future::pending, rc::Rc};
 
 use lock_core::{Error, ErrorKind, Result};
 
-use crate::logging::Log;
+use crate::support::Log;
 use crate::support::{
     World,
     faulty::{Injection, RequestKind},

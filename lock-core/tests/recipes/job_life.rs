@@ -13,14 +13,10 @@ use lock_core::{
 };
 use tokio::time::sleep;
 
-use crate::{
-    logging::Log,
-    recipes::due,
-    support::{
-        World,
-        faulty::{Faulty, Injection, RequestKind, Script},
-        secs,
-    },
+use crate::support::{
+    Log, World, due,
+    faulty::{Faulty, Injection, RequestKind, Script},
+    secs,
 };
 
 const HOUR: u64 = 3600;

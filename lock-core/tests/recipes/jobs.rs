@@ -9,10 +9,7 @@ use lock_core::{
     recipes::{History, Next, Once, Outcome, Slot},
 };
 
-use crate::{
-    recipes::{due, machines},
-    support::World,
-};
+use crate::support::{World, due, machines};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -1,11 +1,20 @@
 //! A memory store behind a simulated network, on paused time.
 
+#![allow(dead_code, reason = "each test program uses only some of these")]
+
 pub(crate) mod faulty;
+mod log;
 
 use std::{sync::Arc, time::Duration};
 
 use self::faulty::{Faulty, Script};
-use lock_core::{Locks, Options, backend::PausedClock, memory::Memory};
+pub(crate) use self::log::Log;
+use lock_core::{
+    Lock, Locks, Options,
+    backend::PausedClock,
+    memory::Memory,
+    recipes::{Job, Once, Slot},
+};
 
 pub(crate) const TTL: Duration = Duration::from_secs(10);
 
@@ -35,6 +44,21 @@ impl World {
         let (backend, script) = Faulty::new(self.store.clone());
         let locks = Locks::with_clock(backend, options, Arc::new(self.clock.clone())).unwrap();
         (locks, script)
+    }
+}
+
+/// Returns the lock `report` from `N` clients of one store, each of which simulates a separate machine.
+pub(crate) fn machines<const N: usize>(store: &Memory) -> [Lock; N] {
+    std::array::from_fn(|number| {
+        let options = Options::default().with_label(format!("machine-{number}"));
+        Locks::with_options(store.clone(), options).unwrap().lock("report").unwrap()
+    })
+}
+
+pub(crate) async fn due(lock: &Lock, slot: &Slot) -> Job {
+    match lock.once(slot).await.unwrap() {
+        Once::Due(job) => job,
+        other => panic!("{other:?}"),
     }
 }
 

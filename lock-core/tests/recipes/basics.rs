@@ -8,27 +8,12 @@ use std::{
 use lock_core::{
     ErrorKind, Lock, Locks, Options,
     memory::Memory,
-    recipes::{Election, Job, Once, Slot},
+    recipes::{Election, Once, Slot},
 };
 
-use crate::support::{World, faulty::RequestKind};
+use crate::support::{World, due, faulty::RequestKind, machines};
 
 const HOUR: Duration = Duration::from_secs(3600);
-
-/// Returns the lock `report` from `N` clients of one store, each of which simulates a separate machine.
-pub(crate) fn machines<const N: usize>(store: &Memory) -> [Lock; N] {
-    std::array::from_fn(|number| {
-        let options = Options::default().with_label(format!("machine-{number}"));
-        Locks::with_options(store.clone(), options).unwrap().lock("report").unwrap()
-    })
-}
-
-pub(crate) async fn due(lock: &Lock, slot: &Slot) -> Job {
-    match lock.once(slot).await.unwrap() {
-        Once::Due(job) => job,
-        other => panic!("{other:?}"),
-    }
-}
 
 /// Returns the slot that began the given number of hours ago.
 fn hours_ago(hours: u32) -> Slot {
