@@ -122,8 +122,10 @@ fn main() -> ExitCode {
         Task::Lint => lint::lint(),
         Task::Cycles => cycles::check(workspace::root()),
         Task::Test { backends, full: None } => test::run(&backends),
-        Task::Test { backends, .. } if backends.iter().any(|name| name == setup::PYTHON) => {
-            Err("the Python package has no tests for --full".into())
+        Task::Test { backends, full: Some(parts) }
+            if backends.iter().any(|name| name == setup::PYTHON) && parts != [test::Part::Newest] =>
+        {
+            Err("with --full, you can name python only for --full=newest".into())
         }
         Task::Test { backends, .. } if backends.iter().any(|name| name == backends::MYSQL_LTS) => {
             Err("with --full, name mysql, which includes this server".into())

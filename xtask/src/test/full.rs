@@ -44,7 +44,7 @@ pub(crate) enum Part {
     Install,
     /// the oldest Rust and sqlx
     Oldest,
-    /// the newest dependencies
+    /// the newest crates and Python packages
     Newest,
     /// macOS, Windows and ARM
     Platforms,
@@ -128,7 +128,14 @@ impl Part {
             Self::Packages => package::package(),
             Self::Install => install::check(),
             Self::Oldest => versions::oldest_sqlx().and_then(|()| versions::oldest_compiler()),
-            Self::Newest => versions::newest_dependencies(backends),
+            Self::Newest => {
+                let (python, named): (Vec<_>, Vec<_>) =
+                    backends.iter().cloned().partition(|it| it == setup::PYTHON);
+                let has = |names: &[String]| backends.is_empty() || !names.is_empty();
+                let crates = if has(&named) { versions::newest_dependencies(&named) } else { Ok(()) };
+                let packages = if has(&python) { python::test_newest_packages(count) } else { Ok(()) };
+                crates.and(packages)
+            }
             Self::Platforms => platforms::check(count),
             Self::Pythons => python::test_versions(count),
             Self::Forks => {

@@ -43,6 +43,8 @@ type Suite = (&'static str, PathBuf);
 /// The suites to run.
 #[derive(Clone, Copy)]
 pub(super) enum Suites {
+    /// Only today's tests.
+    Today,
     /// Today's tests and those of the last release, so that the run does not grow with each release.
     Recent,
     /// The tests of all releases before the last one.
@@ -55,6 +57,7 @@ pub(super) fn run(environment: &Environment, chosen: Suites, total: &mut Count) 
     let mut suites = vec![("today", workspace::root().join("python"))];
     suites.extend(releases::python_folders()?.into_iter().rev());
     let chosen = match chosen {
+        Suites::Today => 0..1,
         Suites::Recent => 0..RECENT,
         Suites::Older => RECENT..suites.len(),
     };

@@ -66,6 +66,17 @@ pub(super) fn test_versions(count: &mut Count) -> Result {
     Ok(())
 }
 
+/// Part of `--full=newest`: runs today's tests with the packages that pip installs without `constraints.txt`.
+pub(super) fn test_newest_packages(count: &mut Count) -> Result {
+    setup::install(&[PYTHON.into()])?;
+    let (wheel, environment) = (wheel_to_test()?, Environment::new("newest")?);
+    // Without `--quiet`, pip names the versions that it has chosen.
+    let mut pip = environment.command("pip")?;
+    pip.args(["install", "--disable-pip-version-check", "--no-compile", "--progress-bar=off"]);
+    run("the newest Python packages", pip.args(PACKAGES.split(' ')).arg(wheel))?;
+    pytest::run(&environment, Suites::Today, count)
+}
+
 /// Returns an interpreter for which the wheel is installed.
 pub(super) fn with_the_package() -> Result<PathBuf> {
     let environment = Environment::new("forks")?;
