@@ -206,7 +206,7 @@ impl Terminal {
     pub(crate) fn exited(&mut self, exit: Exit, is_job: bool) -> Option<Signal> {
         let caught = self.typed.recent().filter(|_| is_job || exit != Exit::Code(0));
         let is_fatal = |key: &Signal| self.is_lent && exit == Exit::Signal(key.as_raw());
-        self.interruption = caught.or([Signal::INT, Signal::QUIT].into_iter().find(is_fatal));
+        self.interruption = caught.or_else(|| [Signal::INT, Signal::QUIT].into_iter().find(is_fatal));
         self.interruption
     }
 
@@ -214,8 +214,8 @@ impl Terminal {
     /// ends the repetition even if COMMAND has taken long to exit.
     pub(crate) fn close(&mut self, repeats: bool) {
         self.take_back();
-        let missed = self.interruption.or(self.typed.last().filter(|_| repeats));
-        let marker = missed.or(self.typed.recent()).map(|_| witness::WAS_TYPED);
+        let missed = self.interruption.or_else(|| self.typed.last().filter(|_| repeats));
+        let marker = missed.or_else(|| self.typed.recent()).map(|_| witness::WAS_TYPED);
         for signal in missed.into_iter().chain(marker) {
             let _ = kill_current_process_group(signal);
         }
