@@ -207,7 +207,7 @@ pub(crate) fn command_of(supervisor: Pid) -> Pid {
     // Use nix, because rustix panics if the session's leader is in another PID namespace.
     child_of(supervisor, |pid| {
         let pid = unistd::Pid::from_raw(pid.as_raw_nonzero().get());
-        unistd::getsid(Some(pid)).is_ok_and(|session| session != pid)
+        unistd::getpgid(Some(pid)) == Ok(pid) && unistd::getsid(Some(pid)).is_ok_and(|session| session != pid)
     })
 }
 
