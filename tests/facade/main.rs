@@ -21,10 +21,10 @@ mod links;
 mod locked;
 #[cfg(feature = "metrics")]
 mod metrics;
-mod mistyped_urls;
 mod payments;
 #[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod promises;
 mod registry;
 mod scratch;
 mod semaphore;
+mod urls;
