@@ -243,9 +243,8 @@ impl Requests {
             }
         }
         // No row matched, so ask the server why.
-        let evicted =
-            sqlx::raw_sql(self.statements.find_evicted(claim)).fetch_optional(&mut *connection).await?;
-        let renewal = match evicted.map(|row| row.try_get_unchecked::<i64, _>(0)).transpose()? {
+        let evicted = sqlx::raw_sql(self.statements.find_evicted(claim)).fetch_all(&mut *connection).await?;
+        let renewal = match evicted.first().map(|row| row.try_get_unchecked::<i64, _>(0)).transpose()? {
             // The claim is neither lost nor evicted, so `read_only` has stopped the renewal.
             Some(0) => return Err(read_only(self.server()).into()),
             Some(_) => Renewal::Evicted,

@@ -38,7 +38,10 @@ pub(crate) async fn prepare(
     Box::pin(connection.send(Duration::MAX, request, late)).await
 }
 
-/// Runs a read, and returns its rows with the connection.
+/// Runs statements, and returns their rows with the connection.
+///
+/// Never use the driver's `fetch_one` or `fetch_optional` for the outcome of a write. They return at the first row, but
+/// Galera can report a failed commit after that row.
 pub(crate) async fn read(
     mut connection: PooledConnection,
     text: AssertSqlSafe<String>,

@@ -11,7 +11,7 @@ use sqlx::Row;
 use super::Requests;
 use crate::{
     connection::{
-        error::{Failure, read_only},
+        error::{Failure, read_only, unexpected_answer},
         pool::{or_put_back, read},
     },
     schema::damage::Damage,
@@ -44,10 +44,10 @@ impl RecordRequests for Requests {
     }
 
     async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written, Failure> {
-        let mut connection = self.checkout_for(&claim.name).await?;
-        let row = sqlx::raw_sql(self.statements.write_record(claim, write)).fetch_one(&mut *connection).await;
-        let (connection, row) = or_put_back(connection, row).await?;
+        let connection = self.checkout_for(&claim.name).await?;
+        let (connection, rows) = read(connection, self.statements.write_record(claim, write)).await?;
         connection.put_back();
+        let row = rows.first().ok_or_else(unexpected_answer)?;
         let (holds, written): (i64, i64) = (row.try_get_unchecked(0)?, row.try_get_unchecked(2)?);
         if holds == 0 {
             return Ok(Written::NotHeld);

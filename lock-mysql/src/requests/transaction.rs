@@ -61,24 +61,31 @@ impl Transaction {
         Self { text, dialect: Dialect::MySql, claim: claim.clone(), listener }
     }
 
-    /// Runs the transaction, and returns as soon as its row has arrived.
+    /// Runs the transaction, and returns as soon as the result with its row has ended.
+    ///
+    /// The row alone proves nothing. If a commit fails on Galera, the server can still send the row, and then an error
+    /// in place of the result's end. That end does not wait for the notification that follows.
     pub(crate) async fn run(self, mut connection: PooledConnection) -> Result<Committed, Failure> {
         let (sender, row) = oneshot::channel();
         let notified: Notified = Box::pin(async move {
-            let mut sender = Some(sender);
+            let (mut sender, mut unconfirmed) = (Some(sender), None);
             let mut answers = self.send(&mut connection);
             let ended = loop {
                 match answers.try_next().await {
-                    Ok(Some(Either::Left(_))) => {}
-                    // Sending cannot fail, because `run` keeps the receiver until the row has arrived.
-                    Ok(Some(Either::Right(row))) => drop(sender.take().map(|sender| sender.send(Ok(row)))),
+                    Ok(Some(Either::Right(row))) => unconfirmed = Some(row),
+                    Ok(Some(Either::Left(_))) => {
+                        if let Some(row) = unconfirmed.take() {
+                            // Sending cannot fail, because `run` keeps the receiver until it has the row.
+                            drop(sender.take().map(|sender| sender.send(Ok(row))));
+                        }
+                    }
                     Ok(None) => break Ok(()),
                     Err(error) => break Err(Failure::from(error)),
                 }
             };
             drop(answers);
             let Some(sender) = sender else { return (connection, was_notified(ended)) };
-            // No row has arrived, so the transaction itself has failed, and not just the notification.
+            // No row is confirmed, so the transaction itself has failed, and not just the notification.
             let _ = sender.send(Err(ended.err().unwrap_or_else(|| unexpected_answer().into())));
             (connection, Ok(false))
         });

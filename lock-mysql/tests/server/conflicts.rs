@@ -5,17 +5,35 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use lock_core::{
     Ended, Locks, Options,
-    backend::{Backend, Release, Renewal},
+    backend::{Backend, RecordWrite, Release, Renewal, Shares, Written},
+    state::RecordVersion,
 };
+use lock_mysql::MysqlBackend;
 use tokio::time::timeout;
 
-use crate::support::{Kind, Server, TIMEOUT, busy, claim, held, held_eventually, lasting, subscribed, until};
+use crate::{
+    proxies::proxy,
+    support::{Kind, Server, TIMEOUT, busy, claim, held, held_eventually, lasting, subscribed, until},
+};
 
 /// Creates a table that counts how many more statements must fail. MyISAM has no transactions, so a rollback does not
 /// reset the count.
 const FAILURES: &str = "\
     CREATE TABLE failures (remaining INT, error INT) ENGINE=MyISAM;
     INSERT INTO failures VALUES (0, 0)";
+
+/// Creates the routines that imitate a failed commit on Galera: the commit seems to succeed, and the error takes the
+/// place of the end of the next result.
+const LATE_FAILURE: &str = "\
+    DELIMITER //
+    CREATE PROCEDURE commit_or_not() BEGIN
+      SET @failed = (SELECT remaining > 0 FROM failures);
+      IF @failed THEN ROLLBACK; UPDATE failures SET remaining = remaining - 1; ELSE COMMIT; END IF;
+    END//
+    CREATE FUNCTION is_sent(line INT) RETURNS BOOL NO SQL BEGIN
+      IF line > 1 AND @failed THEN SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213; END IF;
+      RETURN line = 1;
+    END//";
 
 /// The error code for a deadlock, or for a failed certification on Galera.
 const DEADLOCK: u32 = 1213;
@@ -53,10 +71,89 @@ impl Failing {
         ));
         let result = work.await;
         self.0.sql("DROP TRIGGER fail");
-        let remaining = self.0.sql("SELECT remaining FROM failures");
-        assert_eq!(remaining.trim(), "0", "there were fewer retries");
+        self.assert_retried();
         result
     }
+
+    /// Returns a client whose transactions use the routines of [`LATE_FAILURE`].
+    async fn client_with_late_failures(&self) -> MysqlBackend {
+        self.0.sql(LATE_FAILURE);
+        let port = proxy(&self.0, |request| {
+            let text = String::from_utf8_lossy(request).into_owned();
+            if let Some((before, after)) = text.split_once("COMMIT;")
+                && after.trim_start().starts_with("SELECT")
+            {
+                let (select, rest) = after.split_at(after.find(';').unwrap_or(after.len()));
+                let lines = "FROM (SELECT 1 AS line UNION ALL SELECT 2) AS two WHERE is_sent(line)";
+                *request = format!("{before}CALL commit_or_not(); {select} {lines}{rest}").into_bytes();
+            }
+            true
+        });
+        MysqlBackend::connect(self.0.options().port(port.await)).await.unwrap()
+    }
+
+    /// Runs `work`, whose first two commits fail late.
+    async fn through_late_failures<T>(&self, work: impl Future<Output = T>) -> T {
+        self.0.sql("UPDATE failures SET remaining = 2");
+        let result = work.await;
+        self.assert_retried();
+        result
+    }
+
+    #[track_caller]
+    fn assert_retried(&self) {
+        let remaining = self.0.sql("SELECT remaining FROM failures");
+        assert_eq!(remaining.trim(), "0", "there were fewer retries");
+    }
+}
+
+on_both!(a_grant_or_a_release_counts_only_once_its_result_has_ended);
+async fn a_grant_or_a_release_counts_only_once_its_result_has_ended(kind: Kind) {
+    let server = Failing::start(kind);
+    let (backend, other) = (server.client_with_late_failures().await, server.0.backend().await);
+    for (name, shares) in [("exclusive", Shares::ALL), ("shared", Shares::ONE)] {
+        let (ours, theirs) = (lasting(name).sharing(shares), lasting(name));
+        server.through_late_failures(held(&backend, &ours)).await;
+        busy(&other, &theirs).await;
+        assert_eq!(server.through_late_failures(backend.release(&ours)).await.unwrap(), Release::Removed);
+        held(&other, &theirs).await;
+    }
+}
+
+on_both!(a_record_counts_as_written_only_once_the_result_has_ended);
+async fn a_record_counts_as_written_only_once_the_result_has_ended(kind: Kind) {
+    let server = Failing::start(kind);
+    let (backend, ours) = (server.client_with_late_failures().await, lasting("a"));
+    let write = RecordWrite::new("", *b"done", RecordVersion::new(held(&backend, &ours).await.token, 1));
+    let written = server.through_late_failures(backend.write_record(&ours, &write)).await;
+    assert_eq!(written.unwrap(), Written::Written);
+    assert_eq!(server.0.sql("SELECT value FROM polylock_record").trim(), "done");
+}
+
+on_both!(a_release_does_not_wait_for_its_notification);
+async fn a_release_does_not_wait_for_its_notification(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let port = proxy(&server, |request| {
+        let text = String::from_utf8_lossy(request).into_owned();
+        if text.contains("COMMIT;") {
+            *request = text.replace("KILL QUERY", "DO GET_LOCK('stall', 300); KILL QUERY").into_bytes();
+        }
+        true
+    });
+    let holder = MysqlBackend::connect(server.options().port(port.await)).await.unwrap();
+    let (waiter, mut obstacle) = (server.backend().await, server.application().await);
+    let (ours, theirs) = (lasting("a"), lasting("a"));
+    // Let the other client create the row, so that the holder acquires the lock without a transaction.
+    held(&waiter, &theirs).await;
+    waiter.release(&theirs).await.unwrap();
+    held(&holder, &ours.clone().fresh(true)).await;
+    let notification = subscribed(&waiter, &theirs).await;
+    sqlx::raw_sql("DO GET_LOCK('stall', 300)").execute(&mut obstacle).await.unwrap();
+    assert_eq!(timeout(TIMEOUT, holder.release(&ours)).await.unwrap().unwrap(), Release::Removed);
+    let stalled = || server.sessions(|session| session.statement.starts_with("DO GET_LOCK('stall'"));
+    until("the notification stalls", || !stalled().is_empty()).await;
+    drop(obstacle);
+    timeout(TIMEOUT, notification).await.expect("the notification");
 }
 
 on_both!(a_transaction_that_a_conflict_has_rolled_back_is_repeated);

@@ -1,4 +1,4 @@
-//! Tests clients that compete for one lock through different nodes of a Galera cluster.
+//! Tests clients that compete for locks on a Galera cluster, through one node or through different nodes.
 
 use std::{
     fs, mem,
@@ -10,11 +10,17 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use lock_core::{Ended, FencingToken, Guard, Lock, Locks, Options, backend::Backend, guarantees::Faults};
+use lock_core::{
+    Ended, FencingToken, Guard, Lock, Locks, Options,
+    backend::{Attempt, Backend, Claim, RecordWrite, Release, Shares, Written},
+    guarantees::Faults,
+    state::RecordVersion,
+};
+use lock_mysql::MysqlBackend;
 use sqlx::{Connection, MySqlConnection};
 use tokio::{sync::Mutex, time::timeout};
 
-use crate::support::{Kind, Server, TIMEOUT, until};
+use crate::support::{Kind, Server, TIMEOUT, lasting, until};
 
 const LIBRARY: &str = "/usr/lib/galera/libgalera_smm.so";
 
@@ -56,7 +62,8 @@ impl Cluster {
         join_all([first, second, first, second].map(|node| Client::new(node, ttl))).await
     }
 
-    /// Returns how many transactions were rolled back because they conflicted with a transaction on the other node.
+    /// Returns how many transactions were rolled back because they conflicted with a transaction on the other node, or
+    /// with a statement that creates a table.
     fn conflicts(&self) -> u32 {
         let rolled_back =
             |node: &Server| node.status("wsrep_local_cert_failures") + node.status("wsrep_local_bf_aborts");
@@ -218,4 +225,63 @@ async fn a_node_guarantees_nothing_through_faults() {
         let guarantees = node.backend().await.guarantees();
         assert_eq!((guarantees.exclusion, guarantees.fencing), (Faults::NONE, Faults::NONE));
     }
+}
+
+/// Lets three clients of one node start on new tables, and ask eight locks for these shares at once. `fit` clients must
+/// get each lock.
+///
+/// The clients create the missing tables meanwhile, which makes Galera roll back the transactions that use them.
+async fn first_use_of_one_node(shares: Shares, fit: usize) {
+    let cluster = Cluster::start().await;
+    let node = &cluster.nodes[0];
+    for round in 0..25 {
+        let table = format!("round_{round}");
+        let options = node.options().table(&table).unwrap();
+        let clients =
+            join_all([(); 3].map(async |()| MysqlBackend::connect(options.clone()).await.unwrap())).await;
+        let claims = |client| (0..8).map(move |lock| (client, lasting(&lock.to_string()).sharing(shares)));
+        let claims: Vec<_> =
+            clients.iter().flat_map(claims).map(|(client, claim)| (client, claim.queued(false))).collect();
+        let granted = join_all(claims.iter().map(|(client, claim)| take_and_write(client, claim))).await;
+        let holders: Vec<_> = claims.iter().zip(granted).filter_map(|(it, got)| got.then_some(it)).collect();
+        assert_eq!(holders.len(), 8 * fit, "holders in round {round}");
+        if shares == Shares::ALL {
+            assert_eq!(
+                node.sql(&format!("SELECT COUNT(*) FROM {table}_record")).trim(),
+                "8",
+                "round {round}"
+            );
+        }
+        for (client, claim) in holders {
+            assert_eq!(client.release(claim).await.unwrap(), Release::Removed, "round {round}");
+        }
+    }
+}
+
+/// Returns `true` if the claim gets its lock. An exclusive holder also writes a record.
+async fn take_and_write(client: &MysqlBackend, claim: &Claim) -> bool {
+    let Attempt::Held(grant) = client.acquire(claim).await.unwrap() else { return false };
+    if claim.shares == Shares::ALL {
+        let write = RecordWrite::new("", *b"done", RecordVersion::new(grant.token, 1));
+        assert_eq!(client.write_record(claim, &write).await.unwrap(), Written::Written);
+    }
+    true
+}
+
+#[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
+async fn a_semaphore_on_new_tables_admits_only_as_many_as_fit() {
+    first_use_of_one_node(Shares::permit_of(2).unwrap(), 2).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
+async fn every_reader_on_new_tables_is_stored() {
+    first_use_of_one_node(Shares::ONE, 3).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
+async fn a_lock_on_new_tables_has_one_holder_whose_record_is_stored() {
+    first_use_of_one_node(Shares::ALL, 1).await;
 }
