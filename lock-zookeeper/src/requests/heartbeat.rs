@@ -46,6 +46,12 @@ impl Heartbeat {
         create(client, &self.path, self.acls).await
     }
 
+    /// Sends a heartbeat on a new connection. It shares no earlier one, which the old connection may never answer.
+    pub(crate) fn restart(&self, client: &Client) {
+        self.last.lock().take();
+        self.send(client);
+    }
+
     /// Sends a heartbeat, or shares a very recent heartbeat that is still unanswered. The server answers the heartbeat
     /// before any later request of this client.
     pub(crate) fn send(&self, client: &Client) -> SentHeartbeat {

@@ -158,7 +158,7 @@ impl Session {
     pub(crate) fn replace_connection(&self, connection: Connection) {
         // The new server may lag behind what this session has already seen. A write forces the server to catch up
         // before it answers later requests.
-        self.heartbeat.send(&connection);
+        self.heartbeat.restart(&connection);
         let mut current = self.connection.lock();
         std::mem::replace(&mut *current, Arc::new(connection)).mark_replaced();
     }

@@ -1,18 +1,24 @@
-//! Servers that answer late or not at all.
+//! Servers that answer late or not at all, and connections that are closed.
 
-use std::{net::TcpListener, time::Duration};
+use std::{
+    net::TcpListener,
+    time::{Duration, Instant},
+};
 
+use futures_util::future::join_all;
 use lock_conformance::{
     Distance,
     relay::Relay,
-    support::{abandon, passed_alone, until},
+    support::{abandon, passed_alone, until, until_answered},
 };
-use lock_core::backend::{Backend, Shares};
+use lock_core::backend::{Backend, Claim, Renewal, Shares};
 use lock_zookeeper::ZookeeperBackend;
 use tokio::{task::JoinSet, time::timeout};
 use zookeeper_client::{Acls, CreateMode};
 
-use crate::support::{Ensemble, TIMEOUT, busy, held, log, long_claim, options, until_children};
+use crate::support::{
+    Ensemble, TIMEOUT, Tap, busy, held, held_eventually, log, long_claim, options, until_children,
+};
 
 /// The release is given up before any answer arrives, and is not repeated.
 #[tokio::test]
@@ -102,4 +108,76 @@ async fn a_long_path_is_created_at_a_distance() {
     let distance = Distance::to(server.servers()[0].parse().unwrap(), Duration::from_millis(180)).unwrap();
     let options = options([distance.address().to_string()]).root(&"/a".repeat(20)).unwrap();
     ZookeeperBackend::connect(options).await.unwrap();
+}
+
+/// The opcode of the request that sends a session's watches after a reconnect.
+const SET_WATCHES: i32 = 101;
+
+/// Returns claims whose paths have about 800 bytes each, because a slash is escaped to three bytes.
+fn claims_with_long_paths(count: usize) -> Vec<Claim> {
+    (0..count).map(|number| long_claim(&format!("{number}{}", "/".repeat(250))).queued(true)).collect()
+}
+
+/// Closes the connection, and waits until the driver has begun to resume the session.
+async fn interrupt(tap: &Tap) {
+    tap.reset();
+    tap.close_connections();
+    until("the driver reconnects", || tap.counted().1.contains_key(&SET_WATCHES)).await;
+}
+
+/// Renews the claims. The first renewal of a claim sets a watch on its node.
+async fn renew_all(backend: &ZookeeperBackend, claims: &[Claim]) {
+    let renewals = join_all(claims.iter().map(|claim| until_answered(|| backend.renew(claim))));
+    for renewal in timeout(TIMEOUT, renewals).await.expect("the renewals are answered") {
+        assert!(matches!(renewal, Renewal::Kept(_)), "{renewal:?}");
+    }
+}
+
+/// The driver cannot resume a session that watches more than 128 kB of paths.
+#[tokio::test]
+async fn many_holders_and_waiters_survive_a_closed_connection_to_the_only_address() {
+    let server = Ensemble::start(1);
+    let tap = Tap::on(server.servers().remove(0)).await;
+    let connect = async || ZookeeperBackend::connect(options([tap.relay.address.clone()])).await.unwrap();
+    let (holder, holders) = (connect().await, claims_with_long_paths(250));
+    join_all(holders.iter().map(|claim| held(&holder, claim))).await;
+    renew_all(&holder, &holders).await;
+    // A waiter watches both its own node and the holder's.
+    let (waiter, waiters) = (connect().await, claims_with_long_paths(125));
+    let queued = join_all(waiters.iter().map(|claim| busy(&waiter, claim))).await;
+
+    interrupt(&tap).await;
+    renew_all(&holder, &holders).await;
+    for claim in &holders {
+        holder.release(claim).await.unwrap();
+    }
+    for (claim, queued) in waiters.iter().zip(queued) {
+        timeout(TIMEOUT, queued.notification.unwrap()).await.expect("the waiter is woken");
+        held_eventually(&waiter, claim).await;
+    }
+}
+
+/// A new connection would have no watches, so that every renewal would have to read its node.
+#[tokio::test]
+async fn a_few_holders_keep_their_watches_through_a_closed_connection() {
+    const GET_DATA: i32 = 4;
+    let server = Ensemble::start(1);
+    let tap = Tap::on(server.servers().remove(0)).await;
+    let backend = ZookeeperBackend::connect(options([tap.relay.address.clone()])).await.unwrap();
+    let claims = claims_with_long_paths(20);
+    join_all(claims.iter().map(|claim| held(&backend, claim))).await;
+    renew_all(&backend, &claims).await;
+    // The driver gets only a second to reconnect, so an interruption that a busy machine has made longer does not count.
+    let short_interruption = async {
+        loop {
+            let began = Instant::now();
+            interrupt(&tap).await;
+            renew_all(&backend, &claims).await;
+            if began.elapsed() < Duration::from_secs(1) {
+                return;
+            }
+        }
+    };
+    timeout(TIMEOUT, short_interruption).await.expect("a short interruption");
+    assert_eq!(tap.counted().1.get(&GET_DATA), None);
 }

@@ -55,11 +55,8 @@ impl SessionMonitor {
 
     /// Runs until the session ends. Asks all holders to renew after each reconnection, and when the session ends.
     pub(crate) async fn run(mut self) {
+        let mut state = self.next_state().await;
         loop {
-            let mut state = self.states.changed().await;
-            if state == SessionState::Disconnected && !self.driver_reconnect.is_zero() {
-                state = timeout(self.driver_reconnect, self.states.changed()).await.unwrap_or(state);
-            }
             let is_alive = match state {
                 SessionState::SyncConnected | SessionState::ConnectedReadOnly => true,
                 SessionState::Disconnected | SessionState::AuthFailed => self.reconnect().await,
@@ -70,6 +67,36 @@ impl SessionMonitor {
                 return;
             }
             self.start_deleting_restored();
+            state = if state == SessionState::SyncConnected && self.driver_is_stuck().await {
+                let state = self.states.state();
+                if state.is_terminated() { state } else { SessionState::Disconnected }
+            } else {
+                self.next_state().await
+            };
+        }
+    }
+
+    /// Waits until the state changes. Returns `Disconnected` only once the driver has had its time to reconnect.
+    async fn next_state(&mut self) -> SessionState {
+        let state = self.states.changed().await;
+        if state != SessionState::Disconnected || self.driver_reconnect.is_zero() {
+            return state;
+        }
+        timeout(self.driver_reconnect, self.states.changed()).await.unwrap_or(state)
+    }
+
+    /// Returns `true` if the driver has reported a reconnection, but sends no requests.
+    ///
+    /// The driver splits more than 128 kB of watched paths into several requests, rejects the second answer, and starts
+    /// over. It reports "connected" after each attempt. A new connection has no watches, and so avoids that loop.
+    async fn driver_is_stuck(&mut self) -> bool {
+        // The holders are about to renew, and share this heartbeat.
+        let heartbeat = self.session.upgrade().map(|session| session.heartbeat.send(&session.connection()));
+        let Some(heartbeat) = heartbeat else { return false };
+        tokio::select! {
+            biased;
+            _ = heartbeat.acknowledged() => false,
+            _ = timeout(MAX_DRIVER_RECONNECT, self.states.changed()) => true,
         }
     }
 

@@ -7,12 +7,14 @@ use lock_conformance::relay::Relay;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::tcp::{OwnedReadHalf, OwnedWriteHalf},
+    sync::Notify,
 };
 
 /// A relay to a server that counts the requests of its clients by type.
 pub(crate) struct Tap {
     pub(crate) relay: Relay,
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
+    closing: Arc<Notify>,
 }
 
 /// The opcode of a ping, which only keeps the connection alive.
@@ -22,10 +24,23 @@ impl Tap {
     /// Starts a relay to `server`, which runs until the test's runtime shuts down.
     pub(crate) async fn on(server: String) -> Self {
         let requests = Arc::<Mutex<BTreeMap<i32, usize>>>::default();
-        let counted = requests.clone();
-        let relay =
-            Relay::through(server, move |client, server| count(client, server, counted.clone())).await;
-        Self { relay, requests }
+        let closing = Arc::new(Notify::new());
+        let shared = (requests.clone(), closing.clone());
+        let relay = Relay::through(server, move |client, server| {
+            let (requests, closing) = shared.clone();
+            async move {
+                tokio::select! {
+                    ended = count(client, server, requests) => ended,
+                    () = closing.notified() => Ok(()),
+                }
+            }
+        });
+        Self { relay: relay.await, requests, closing }
+    }
+
+    /// Closes the open connections, as a proxy does when it reloads its configuration.
+    pub(crate) fn close_connections(&self) {
+        self.closing.notify_waiters();
     }
 
     /// Sets all counts to zero.
