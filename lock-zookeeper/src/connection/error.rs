@@ -3,6 +3,10 @@ use std::time::Duration;
 use lock_core::{Error, ErrorKind};
 use zookeeper_client::Error as DriverError;
 
+/// The codes that a server can return for polylock's requests, but that the driver does not know.
+const UNKNOWN_SESSION: i32 = -12;
+const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
+
 /// Why an attempt to acquire a lock has failed.
 pub(crate) enum AcquireError {
     Driver(DriverError),
@@ -24,7 +28,9 @@ pub(crate) fn from_driver(error: &DriverError) -> Error {
     let kind = match error {
         DriverError::NoAuth | DriverError::AuthFailed | DriverError::InvalidAcl => ErrorKind::Denied,
         DriverError::NoChildrenForEphemerals => ErrorKind::ForeignData,
-        DriverError::Unimplemented => ErrorKind::Unsupported,
+        DriverError::Unimplemented | DriverError::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION) => {
+            ErrorKind::Unsupported
+        }
         DriverError::BadArguments(_) => ErrorKind::InvalidInput,
         _ => ErrorKind::Unavailable,
     };
@@ -41,6 +47,18 @@ pub(crate) fn from_driver(error: &DriverError) -> Error {
         DriverError::ConnectionLoss => {
             "the connection to ZooKeeper was lost before the request was answered; if this keeps happening, read the \
              server's log, and check that the ensemble has a quorum"
+        }
+        DriverError::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION) => {
+            "ZooKeeper has `localSessionsEnabled=true`, and refuses the ephemeral nodes that locks need; set \
+             `localSessionsUpgradingEnabled=true` on every server"
+        }
+        DriverError::UnexpectedErrorCode(UNKNOWN_SESSION) => {
+            "ZooKeeper does not know the session, which has probably expired"
+        }
+        DriverError::UnexpectedErrorCode(code) => {
+            let text =
+                format!("ZooKeeper returned the error code {code}; look for the cause in the server's log");
+            return Error::new(kind, text);
         }
         other => return Error::new(kind, format!("ZooKeeper request failed: {other}")),
     };
@@ -98,6 +116,7 @@ mod tests {
             (DriverError::InvalidAcl, ErrorKind::Denied),
             (DriverError::NoChildrenForEphemerals, ErrorKind::ForeignData),
             (DriverError::Unimplemented, ErrorKind::Unsupported),
+            (DriverError::UnexpectedErrorCode(-120), ErrorKind::Unsupported),
         ] {
             let translated = from_driver(&error);
             assert_eq!((translated.kind(), translated.is_transient()), (kind, false), "{error}");
@@ -114,6 +133,7 @@ mod tests {
             DriverError::SessionExpired,
             DriverError::SessionMoved,
             DriverError::Throttled,
+            DriverError::UnexpectedErrorCode(-12),
             DriverError::UnexpectedErrorCode(-122),
         ] {
             assert!(from_driver(&error).is_transient(), "{error}");

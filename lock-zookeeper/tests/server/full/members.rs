@@ -218,3 +218,16 @@ async fn a_request_that_is_forwarded_after_the_release_has_no_effect() {
     assert_eq!(timeout(TIMEOUT, answered).await.unwrap(), [""; 0]);
     held_eventually(&backend, &claim("a")).await;
 }
+
+/// Only the members of an ensemble have local sessions.
+#[tokio::test]
+#[ignore = "slow: run `cargo xtask test --full`"]
+async fn local_sessions_need_the_setting_that_the_error_names() {
+    let ensemble = Ensemble::configured(3, "localSessionsEnabled=true\n");
+    let error = ZookeeperBackend::connect(ensemble.options()).await.unwrap_err();
+    let remedy = "localSessionsUpgradingEnabled=true";
+    assert!(!error.is_transient() && error.to_string().contains(remedy), "{error}");
+    drop(ensemble);
+    let ensemble = Ensemble::configured(3, &format!("localSessionsEnabled=true\n{remedy}\n"));
+    held(&ensemble.backend().await, &claim("a")).await;
+}
