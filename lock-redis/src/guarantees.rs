@@ -7,10 +7,14 @@ use lock_core::{
 };
 use redis::cmd;
 
-use crate::connection::{
-    Connection,
-    connector::Connector,
-    settings::{Settings, query, replica},
+use crate::{
+    connection::{
+        Connection,
+        connector::Connector,
+        settings::{Settings, query, replica},
+    },
+    options::endpoint::Endpoint,
+    url::ONLY_DATABASE_0,
 };
 
 /// How long a key may still exist after it has expired: the server's clock counts whole milliseconds.
@@ -132,15 +136,18 @@ pub(crate) fn check_topology(
     // Valkey has renamed the field `redis_mode` to `server_mode`.
     let mode = settings.info("redis_mode").or_else(|| settings.info("server_mode"));
     if mode == Some("sentinel") {
+        let host = if let Endpoint::Tcp(address) = server { address.to_string() } else { "HOST:PORT".into() };
         let text = format!(
-            "{server} is a Redis Sentinel; connect to {scheme}-sentinel://{server}/NAME with the name of the primary"
+            "{server} is a Redis Sentinel; connect to {scheme}-sentinel://{host}/NAME with the name of the primary"
         );
         return Err(Error::new(ErrorKind::Unsupported, text));
     }
     let is_cluster = mode == Some("cluster") || settings.info("cluster_enabled") == Some("1");
     if is_cluster && !connector.is_cluster() {
         let url = connector.url_of(server, "-cluster");
-        let text = format!("Redis at {server} is a node of a Redis Cluster; connect to {url}");
+        let advice =
+            if connector.options().database == 0 { String::new() } else { format!(" ({ONLY_DATABASE_0})") };
+        let text = format!("Redis at {server} is a node of a Redis Cluster; connect to {url}{advice}");
         return Err(Error::new(ErrorKind::Unsupported, text));
     }
     Ok(())

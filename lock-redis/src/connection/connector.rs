@@ -30,7 +30,7 @@ use crate::{
     Protocol, RedisOptions,
     keys::Prefix,
     options::{endpoint::Endpoint, servers::Servers},
-    url::scheme::scheme,
+    url::{DATABASE_KEYS, scheme::scheme},
 };
 
 /// Finds the server to use, and opens connections to it: socket, TLS and handshake.
@@ -126,12 +126,24 @@ impl Connector {
     }
 
     /// Returns this server's URL with a different scheme suffix, such as `-cluster`. The password is masked.
+    ///
+    /// The URL has no database and no fragment, because a cluster's URL may have neither.
     pub(crate) fn url_of(&self, server: &Endpoint, suffix: &str) -> String {
         let scheme = format!("{}{suffix}", self.scheme());
         let is_one_host =
             matches!(self.options.servers, Servers::One(Endpoint::Tcp(_))) || self.nodes().len() == 1;
         match (self.options.login.url(), server) {
-            (Some(url), _) if is_one_host && !self.options.in_quorum => url.with_scheme(&scheme).to_string(),
+            (Some(url), _) if is_one_host && !self.options.in_quorum => {
+                let mut url = url.with_scheme(&scheme).without(DATABASE_KEYS);
+                if self.options.login.tls_mode() == TlsMode::Encrypt && url.to_string().contains("#insecure")
+                {
+                    url = url.with("tls", "encrypt");
+                }
+                let url = url.to_string();
+                let (location, options) = url.split_at(url.find('?').unwrap_or(url.len()));
+                let login = location.rfind('@').map_or(scheme.len() + "://".len(), |at| at + 1);
+                format!("{}{server}{options}", &location[..login])
+            }
             (_, Endpoint::Tcp(address)) => format!("{scheme}://{address}"),
             (_, Endpoint::Unix(_)) => format!("{scheme}://HOST:PORT"),
         }

@@ -4,7 +4,7 @@ use lock_core::{__private::is_worth_retrying, Error, ErrorKind};
 use redis::RedisError;
 
 use super::redirection::Redirection;
-use crate::options::endpoint::Endpoint;
+use crate::{options::endpoint::Endpoint, url::ONLY_DATABASE_0};
 
 /// Messages that report a missing permission without the code `NOPERM`. They come from scripts, whose wording changed
 /// after Redis 7.0, and from `SELECT`, whose error code the `redis` crate drops.
@@ -52,6 +52,14 @@ pub(crate) fn from_redis(server: &Endpoint, error: &RedisError) -> Error {
         "NOAUTH" => {
             format!("Redis at {server} requires a password (:PASSWORD@HOST in the URL, or password_file=)")
         }
+        _ if mentions(error, &["SELECT is not allowed in cluster mode"]) => format!(
+            "Redis at {server} is a node of a Redis Cluster; remove the database from the URL, and use the scheme \
+             `rediss-cluster`, or `redis-cluster` without TLS ({ONLY_DATABASE_0}): {text}"
+        ),
+        _ if mentions(error, &["DB index is out of range"]) => format!(
+            "Redis at {server} has no such database; to keep these locks apart from others in the database 0, set the \
+             option `prefix`: {text}"
+        ),
         _ if is_cluster(error) => format!(
             "Redis at {server} is a node of a Redis Cluster; use the scheme `rediss-cluster`, or `redis-cluster` without TLS: {text}"
         ),

@@ -192,7 +192,7 @@ impl RedisOptions {
         self
     }
 
-    /// Sets the number of the database. Default: 0. A cluster has no other database.
+    /// Sets the number of the database. Default: 0. In a cluster, use a [`prefix`](Self::prefix) instead.
     #[must_use]
     pub fn database(mut self, number: u16) -> Self {
         self.database = number.into();

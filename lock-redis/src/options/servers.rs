@@ -7,6 +7,7 @@ use lock_core::{
 
 use super::{SentinelOptions, endpoint::Endpoint};
 use crate::url::{
+    DATABASE_KEYS, ONLY_DATABASE_0,
     scheme::{Topology, scheme},
     take_once,
 };
@@ -62,7 +63,7 @@ impl Servers {
                 let nodes = Address::parse_list(servers, PORT)
                     .ok_or_else(|| url.invalid(&format!("expected {scheme}-cluster://host,host:port,…")))?;
                 if take_database(url, path, "")? != 0 {
-                    return Err(url.invalid("a Redis Cluster has only the database 0"));
+                    return Err(url.invalid(ONLY_DATABASE_0));
                 }
                 Ok((Self::Cluster(nodes), 0))
             }
@@ -91,8 +92,7 @@ impl Servers {
 /// Returns the number of the database, from the path, the option `db`, or Celery's `virtual_host`.
 fn take_database(url: &mut Url, path: &str, hint: &str) -> Result<u16> {
     let path = Some(path.trim_end_matches('/').to_owned()).filter(|path| !path.is_empty());
-    let number =
-        take_once(url, "database", path, &["db", "virtual_host"])?.map_or(Ok(0), |number| number.parse());
+    let number = take_once(url, "database", path, DATABASE_KEYS)?.map_or(Ok(0), |number| number.parse());
     number.map_err(|_| url.invalid(&format!("the database must be a number{hint}")))
 }
 

@@ -246,6 +246,29 @@ async fn the_url_sets_database_and_prefix() {
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
+/// Checks that the error for this URL recommends another URL, which polylock accepts. Returns the error and that URL.
+pub(crate) async fn recommended_url(url: &str) -> (String, String) {
+    let error = connect(url).await.map(drop).unwrap_err().to_string();
+    let recommended = error.split_once("connect to ").and_then(|(_, rest)| rest.split(' ').next());
+    let recommended = recommended.unwrap_or_else(|| panic!("{error}")).replace("HOST:PORT", "host:1");
+    let parsed = RedisOptions::from_url(Url::parse(&recommended).unwrap());
+    assert!(parsed.is_ok(), "{error}: {parsed:?}");
+    (error, recommended)
+}
+
+#[tokio::test]
+async fn a_database_in_a_cluster_is_refused_with_the_way_out() {
+    let bus = free_port().to_string();
+    let node = Server::start(&["--cluster-enabled", "yes", "--cluster-port", &bus]);
+    for scheme in ["redis", "redis-cluster"] {
+        let url = format!("{scheme}://127.0.0.1:{}/1?connect_timeout=30", node.port);
+        let error = connect(&url).await.map(drop).unwrap_err();
+        assert!(!error.is_transient() && error.to_string().contains("`prefix`"), "{error}");
+    }
+    // Only the URL of a single server may have this fragment.
+    recommended_url(&format!("redis://127.0.0.1:{}/#insecure?connect_timeout=30", node.port)).await;
+}
+
 #[tokio::test]
 async fn a_server_with_another_role_is_refused() {
     let cluster = Server::start_with(|_| {
