@@ -17,7 +17,8 @@ pub(crate) const REMEDIES: &[(Promise, &str)] = &[
     (
         Promise::Exclusion(Fault::Failover),
         "run a standby, name it in `synchronous_standby_names`, set `synchronous_commit = on`, and do not hide \
-         warnings. Every commit on the server then waits for that standby, and hangs while it is down",
+         warnings. Every commit on the server then waits for that standby, and hangs while it is down, so give \
+         polylock its own role with a `CONNECTION LIMIT`",
     ),
     (
         Promise::Push,

@@ -29,6 +29,12 @@ pub trait Retry: Sync {
     /// Returns the name of the table of shared claims for error messages.
     fn shares_table(&self) -> String;
 
+    /// Returns the text that follows an error about a locked row, if this server has another cause for that error.
+    #[doc(hidden)]
+    fn locked_row_hint(&self) -> &'static str {
+        ""
+    }
+
     /// Creates the tables that a request has not found.
     async fn create_missing(&self, retries: &Retries) -> Result<()>;
 
@@ -86,7 +92,12 @@ pub trait Retry: Sync {
             }
             _ => return Err(self.explain(failure).await),
         };
-        *left = left.checked_sub(1).ok_or_else(|| failure.into_error(self.server()))?;
+        *left = left.checked_sub(1).ok_or_else(|| match failure.into_error(self.server()) {
+            error if class == Class::LockedRow => {
+                Error::new(error.kind(), format!("{error}{}", self.locked_row_hint()))
+            }
+            error => error,
+        })?;
         if class == Class::MissingObject { self.create_missing(retries).await } else { Ok(()) }
     }
 }

@@ -89,8 +89,9 @@ where
             };
             connection.put_back();
             if locked_for >= SHORT_TIMEOUT && rows.are_known() {
-                let server = server_name::<R::Dialect>(requests.server());
-                let text = format!("another transaction has locked the row of this lock in {server}");
+                let (server, hint) =
+                    (server_name::<R::Dialect>(requests.server()), requests.locked_row_hint());
+                let text = format!("another transaction has locked the row of this lock in {server}{hint}");
                 return Err(Error::new(ErrorKind::Unavailable, text).into());
             }
             sleep((3 * locked_for).clamp(SHORT_TIMEOUT, LONGEST_PAUSE)).await;

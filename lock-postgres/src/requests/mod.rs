@@ -157,6 +157,11 @@ impl Retry for Requests {
         format!("{}.shared_claims", self.statements.schema().quoted())
     }
 
+    fn locked_row_hint(&self) -> &'static str {
+        let hint = ", or a commit is waiting for the synchronous standby; check `pg_stat_replication`";
+        if self.replication.is_synchronous() { hint } else { "" }
+    }
+
     async fn create_missing(&self, retries: &Retries) -> Result<()> {
         let keys = match retries {
             Retries { shares: true, .. } => Key::FOR_SHARES,

@@ -15,7 +15,7 @@ WITH receivers AS (
 SELECT false, 'no standby is synchronous, so two clients can hold a lock after a failover',
     'if you need locks to survive a failover, name your standbys in `synchronous_standby_names`. Never name a log '
         || 'archiver, and do not use `*`, which matches one. Every commit on the server then waits for a standby, '
-        || 'and hangs while none of them is running'
+        || 'and hangs while none of them is running, so give polylock its own role with a `CONNECTION LIMIT`'
 FROM standbys WHERE are_connected AND NOT are_named
 UNION ALL
 SELECT false,
@@ -63,5 +63,6 @@ WHERE applies
 UNION ALL
 SELECT false, 'synchronous_commit is local, so two clients can hold a lock after a failover',
     'make sure that pg_stat_replication shows a synchronous standby, and then set `synchronous_commit = on` for this '
-        || 'user. Its commits then wait for that standby, and hang while it is down'
+        || 'user. Its commits then wait for that standby, and hang while it is down, so give polylock its own role with '
+        || 'a `CONNECTION LIMIT`'
 FROM standbys WHERE are_named AND current_setting('synchronous_commit') = 'local'

@@ -1,5 +1,7 @@
 //! Tests whether a lock survives when a standby takes over.
 
+use std::time::Duration;
+
 use lock_conformance::{
     Server, ServerAction,
     servers::Postgres,
@@ -12,7 +14,7 @@ use lock_core::{
 use lock_postgres::PostgresBackend;
 use tokio::time::timeout;
 
-use crate::support::{backend, claim};
+use crate::support::{backend, claim, options};
 
 pub(crate) const FAILOVER: Promise = Promise::Exclusion(Fault::Failover);
 
@@ -68,6 +70,49 @@ async fn a_synchronous_standby_has_every_lock() {
     busy(&new, &next).await;
     new.release(&ours).await.unwrap();
     assert!(held_eventually(&new, &next).await.token > token);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_limit_bounds_the_sessions_that_wait_for_the_standby() {
+    let [primary, standby] = pair().await;
+    drop(backend(&primary, "polylock").await);
+    let role = "CREATE ROLE limited LOGIN PASSWORD 'secret' CONNECTION LIMIT 8 IN ROLE pg_read_all_data, pg_write_all_data";
+    primary.sql(role).unwrap();
+    make_synchronous(&primary).await;
+    let backend = PostgresBackend::connect(options(&primary, "limited", "polylock")).await.unwrap();
+    let waiting =
+        || primary.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'").unwrap();
+    let first = claim("first");
+    held(&backend, &first).await;
+
+    standby.act(ServerAction::Stop).unwrap();
+    tokio::select! {
+        answer = backend.renew(&first) => panic!("{answer:?}"),
+        () = until("the renewal waits for the standby", || waiting() == "1\n") => {}
+    }
+    // The server reports the first failure, and the client's probe of the row reports the second.
+    for _ in 0..2 {
+        let error = backend.acquire(&claim("first")).await.unwrap_err().to_string();
+        assert!(error.contains("another transaction") && error.contains("synchronous standby"), "{error}");
+    }
+    let refused = timeout(TIMEOUT, async {
+        for number in 0.. {
+            let mut new = claim(&number.to_string());
+            new.lease = Duration::from_millis(200);
+            if let Ok(Err(error)) = timeout(Duration::from_millis(500), backend.acquire(&new)).await
+                && error.to_string().contains("53300")
+            {
+                return error;
+            }
+        }
+        unreachable!()
+    });
+    let refused = refused.await.expect("the role reaches its limit");
+    assert!(refused.is_transient() && refused.to_string().contains("synchronous standby"), "{refused}");
+
+    standby.act(ServerAction::Continue).unwrap();
+    held_eventually(&backend, &claim("last")).await;
+    until("no session waits", || waiting() == "0\n").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
