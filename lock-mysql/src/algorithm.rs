@@ -7,6 +7,9 @@
 //! release are transactions that lock the row with `SELECT … FOR UPDATE` and maintain a queue. The comments below
 //! abbreviate the SQL, and name the files in `statements/` that contain it. `requests/` has the variants for batches
 //! and for shared locks.
+//!
+//! A request passes through several layers of `lock-sql` before it arrives here. "The path of an acquire" in
+//! `lock-sql/src/lib.rs` lists them.
 
 use std::sync::{
     Arc,

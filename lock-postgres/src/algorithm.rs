@@ -14,6 +14,9 @@
 //!
 //! The comments below abbreviate the SQL, and name the files in `statements/` that contain it. Shared claims take the
 //! same path, but call the procedures in `statements/shares/`. `requests/batches.rs` has the variants for many claims.
+//!
+//! A request passes through several layers of `lock-sql` before it arrives here. "The path of an acquire" in
+//! `lock-sql/src/lib.rs` lists them for MySQL, and the first five are the same for PostgreSQL.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

@@ -97,8 +97,8 @@ impl Session {
     /// Calls [`acquire`](Self::acquire). The outer error comes from the driver, and the inner error reports a queue that
     /// needs repair.
     ///
-    /// The engine assumes that a refused claim has left nothing on the server, so this deletes the claim's node before
-    /// it returns a refusal.
+    /// This deletes the claim's node before it returns a refusal. The engine releases a refused claim too, but in the
+    /// background, and other callers of the backend may not release it at all.
     pub(crate) async fn acquire_or_withdraw(
         self: &Arc<Self>,
         entry: &Arc<QueueEntry>,
@@ -122,8 +122,8 @@ impl Session {
 
     /// Deletes any node that a refused claim may have created, and returns the error for the caller.
     ///
-    /// The engine does not release a fresh claim after a refusal. If the deletion fails for such a claim, this method
-    /// therefore reports an unknown outcome instead of the refusal.
+    /// A caller may assume that a fresh claim which is refused has left nothing on the server. If the deletion fails for
+    /// such a claim, this method therefore reports an unknown outcome instead.
     async fn withdraw(&self, entry: &Arc<QueueEntry>, claim: &Claim, refusal: Error) -> Error {
         match self.release(entry, claim).await {
             Err(end) if error::is_session_end(&end) => end,

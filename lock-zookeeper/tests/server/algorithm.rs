@@ -431,8 +431,7 @@ async fn a_claim_that_cannot_read_its_predecessor_is_denied_and_leaves_nothing()
     }
 }
 
-/// The engine always releases a claim after an unknown outcome. After a refusal, it releases the claim only if the
-/// claim has sent an earlier request.
+/// After a refusal, the caller might assume that a fresh claim has left nothing on the server.
 #[tokio::test]
 async fn a_denied_claim_that_cannot_be_deleted_is_an_unknown_outcome() {
     let server = Ensemble::start(1);
