@@ -5,7 +5,7 @@ from types import FrameType
 from typing import TypeVar
 
 from ._calls import ask, run_async
-from ._errors import Error
+from ._errors import Error, LockLost
 from ._exits import Exits
 from ._hold import Hold
 from ._owner import current_task
@@ -90,19 +90,22 @@ class Guard(Exits):
 
     def _enter(self, statement: Statement) -> None:
         hold = self._hold
-        with hold.mutex:
-            if not self._native.is_open and (hold.has_failed or not hold.is_job):
-                self.check()
-            if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
-                if not hold.open_blocks():
-                    self._native.release()
-                raise Error(
-                    f"the thread or task that acquired {self.name!r} has re-entered it, so its guard cannot "
-                    "move here, and is released unless it is in a `with` block; to pass a guard on, acquire "
-                    "the lock without `reentrant`"
-                )
-            hold.move_to_caller()
-            hold.enter(statement)
+        if not self._native.is_open and (hold.has_failed or not hold.is_job):
+            self.check()
+        if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
+            if not hold.open_blocks():
+                self._native.release()
+            raise Error(
+                f"the thread or task that acquired {self.name!r} has re-entered it, so its guard cannot move "
+                "here, and is released unless it is in a `with` block; to pass a guard on, acquire the lock "
+                "without `reentrant`"
+            )
+        hold.move_to_caller()
+        hold.enter(statement)
+        if hold.is_ending:
+            too_late = LockLost(f"the lock {self.name!r} is not held: its last block has ended")
+            hold.leave(statement, too_late)
+            raise too_late
 
     def _is_reentered(self) -> bool:
         """Whether code that can run at the same time as the caller shares this guard's claim."""

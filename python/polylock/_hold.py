@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import warnings
 import weakref
-from _thread import RLock
 from collections.abc import Hashable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -53,8 +52,10 @@ class Hold:
     """The guard that `acquire` has returned, until a `with` block takes over the hold."""
     releaser: weakref.ref[object] | None = None
     """This reference is alive while a `Lock.release` that was passed to a helper may still run."""
+    is_ending = False
+    """Whether a lock's last block has ended, so that no new one may begin."""
     has_failed = False
-    """Whether a block has released it after an exception or a loss, so that a job is not done."""
+    """Whether a job's block has ended with an exception or a loss."""
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
         self.server, self.part, self.is_reader = server, lock.part, lock.is_reader
@@ -62,16 +63,7 @@ class Hold:
         """`None` while `lock_any` has not chosen."""
         self.owner = Owner()
         self._blocks: dict[Statement, _Block] = {}
-        self._mutex = RLock()
         self._register()
-
-    @property
-    def mutex(self) -> contextlib.AbstractContextManager[object]:
-        """Keeps one thread from entering a block while another releases the lock at the end of the last one.
-
-        A forked child may inherit the mutex in the locked state, but none of its parent's holds is open.
-        """
-        return self._mutex if self.is_open else contextlib.nullcontext()
 
     @property
     def is_open(self) -> bool:
@@ -203,19 +195,30 @@ class Hold:
         )
 
     def _end(self, block: _Block | None, error: BaseException | None) -> _native.Call[None] | None:
-        with self.mutex:
-            if block:
-                self._blocks.pop(block.statement, None)
-            if self.guard is None or not self.guard.is_open:
-                return None
-            if self._blocks and not self.is_job and (others := self.open_blocks()):
-                last = others[-1]
-                self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
-                self.is_in_block = last.statement.stays_with_owner
-                self.guard.check()
-                return None
+        if block:
+            self._blocks.pop(block.statement, None)
+        if self.guard is None or not self.guard.is_open:
+            return None
+        if self.guard.attempt:
             self.has_failed = error is not None or not self.guard.held
-            return self.guard.release() if error is None else self.guard.fail(not is_failure(error))
+        elif others := self._blocks_that_keep_the_lock():
+            last = others[-1]
+            self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
+            self.is_in_block = last.statement.stays_with_owner
+            self.guard.check()
+            return None
+        return self.guard.release() if error is None else self.guard.fail(not is_failure(error))
+
+    def _blocks_that_keep_the_lock(self) -> list[_Block]:
+        """Returns the open blocks, and sets `is_ending` if there are none.
+
+        A thread that enters a block adds it first, and reads `is_ending` afterwards. So either that thread
+        sees the flag, or the second look here sees its block. That avoids a mutex.
+        """
+        if self._blocks and (blocks := self.open_blocks()):
+            return blocks
+        self.is_ending = True
+        return self.open_blocks() if self._blocks else []
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
         """Whether to raise an error of the release, which must never hide the block's own exception."""

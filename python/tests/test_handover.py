@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-import os
+import itertools
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -12,7 +12,7 @@ import pytest
 
 import polylock
 from polylock.testing import Memory
-from support import TIMEOUT, Server
+from support import TIMEOUT, Server, until
 
 LOCKS = polylock.connect("memory:?request_timeout=1h")
 
@@ -181,20 +181,28 @@ def test_a_guard_that_cannot_move_stays_with_its_block(pool) -> None:
 
 
 def test_a_receiver_that_enters_as_the_giver_leaves_has_the_lock_or_raises(pool) -> None:
-    def work(guard: polylock.Guard) -> bool:
-        with contextlib.suppress(polylock.LockLost), guard:
-            os.sched_yield()
-            return guard.held
-        return True
+    lock, outcomes = LOCKS.lock("a", wait=0), set()
 
-    lock, interval = LOCKS.lock("a"), sys.getswitchinterval()
-    sys.setswitchinterval(1e-6)
-    try:
-        for delay in range(300):
-            with lock as guard:
-                receiver = pool.submit(work, guard)
-                for _ in range(delay * 10):
-                    pass
-            assert receiver.result() and not guard.held
-    finally:
-        sys.setswitchinterval(interval)
+    def enter_at_line(number: int) -> bool:
+        """Lets the receiver enter at this line of the giver's exit. Returns `False` if there is none."""
+        lines, stack, entering = itertools.count(), contextlib.ExitStack(), []
+
+        def trace(frame, event, _):
+            if event == "line" and frame.f_globals["__name__"] == "polylock._hold" and next(lines) == number:
+                entering.append(pool.submit(stack.enter_context, guard).exception())
+            return trace
+
+        before = sys.gettrace()
+        with lock as guard:
+            sys.settrace(trace)
+        sys.settrace(before)
+        with stack:
+            assert guard.held == (entering == [None])
+        until(lambda: not lock.locked())
+        outcomes.update(map(type, entering))
+        return bool(entering)
+
+    for number in itertools.count():
+        if not enter_at_line(number):
+            break
+    assert outcomes == {type(None), polylock.LockLost}
