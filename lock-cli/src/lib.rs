@@ -24,8 +24,8 @@ use std::{process::ExitCode, time::Duration};
 
 use args::{Action, Args};
 use output::{
-    exit::{Exit, Failure},
-    log, stderr,
+    exit::{Exit, Failure, complain},
+    log, secrets, stderr,
 };
 use subcommands::{
     bench, check, conformance, copy, cron, forget, guarantees, jobs, pause, reset, run, show, status,
@@ -64,6 +64,9 @@ fn act(args: Args) -> Result<Exit, Failure> {
     // Always show warnings for `guarantees`, because a problem such as a server version with a known bug limits the
     // guarantees.
     log::start(args.log_format, args.verbose, matches!(args.action, Action::Guarantees(_)));
+    if secrets::note_misplaced(&args.action.free_texts()) {
+        complain("a URL was taken as a name or another value; to choose the server, pass it with --url");
+    }
     let code = match args.action {
         Action::Run(what) => return run::run(&what),
         Action::Cron(what) => return cron::cron(&what),

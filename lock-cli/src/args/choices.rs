@@ -1,6 +1,6 @@
 //! Parses the value of `--one-of`, a comma-separated list of words and numeric ranges.
 
-use polylock::recipes::AnyLock;
+use polylock::{Name, recipes::AnyLock};
 
 /// The choices, with each range written out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +21,7 @@ pub(super) fn parse(text: &str) -> Result<Choices, String> {
             Some((first, last, _)) if first > last => {
                 return Err(format!("the range {item} goes backwards"));
             }
+            Some((.., width)) if width > Name::MAX_LEN => return Err("a number has too many digits".into()),
             Some((first, last, width)) => {
                 let numbers = (first..=last).take(AnyLock::MAX_CHOICES + 1);
                 choices.extend(numbers.map(|number| format!("{number:0width$}")));
@@ -75,6 +76,7 @@ mod tests {
             ("[0-3]", "is not one choice"),
             ("0–3", "is not one choice"),
             ("0-1000", "more than 1000"),
+            (&format!("{}-1", "0".repeat(65_536)), "too many digits"),
             ("0-99999999999999999999999", "more than 1000"),
         ] {
             assert!(parse(text).unwrap_err().contains(cause), "{text}");

@@ -193,6 +193,26 @@ pub(crate) struct Key {
     pub(crate) server: UrlArgument,
 }
 
+impl Action {
+    /// Returns the names, paths, schedules and time zones, which the parser accepts even if they are URLs.
+    pub(crate) fn free_texts(&self) -> Vec<&str> {
+        let texts = match self {
+            Self::Run(run) => vec![Some(&*run.name), run.schedule.as_deref(), run.time_zone.as_deref()],
+            Self::Cron(cron) => vec![cron.file.to_str(), cron.time_zone.as_deref()],
+            Self::Status(Status { name, .. }) | Self::Jobs(Jobs { name, .. }) => vec![name.as_deref()],
+            Self::Reset(Reset { name, .. })
+            | Self::Pause(Pause { name, .. })
+            | Self::Resume(Resume { name, .. })
+            | Self::Forget(Forget { name, .. })
+            | Self::Release(Release { name, .. })
+            | Self::Key(Key { name, .. }) => vec![Some(&**name)],
+            Self::Copy(copy) => copy.names.iter().map(|name| Some(&**name)).collect(),
+            _ => Vec::new(),
+        };
+        texts.into_iter().flatten().collect()
+    }
+}
+
 impl Args {
     /// Parses the command line. Returns an exit code instead after printing the help, the version or a usage error.
     pub(crate) fn read() -> Result<Self, u8> {

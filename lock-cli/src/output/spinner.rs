@@ -51,10 +51,10 @@ pub(crate) async fn show(lock: &Lock, holders: Option<String>) -> Infallible {
     };
     let line = |waited| {
         let line = format!("waiting for {:?} {}", lock.name().as_str(), humantime::format_duration(waited));
-        match &*lock_holders(&holders) {
-            Some(holders) => format!("{line}, held by {}", stderr::escape(holders)),
+        stderr::escape(&match &*lock_holders(&holders) {
+            Some(holders) => format!("{line}, held by {holders}"),
             None => line,
-        }
+        })
     };
     tokio::select! {
         never = spin(line) => never,

@@ -15,6 +15,8 @@ use nix::sys::signal::{SigSet, Signal};
 use rustix::io::Errno;
 use tokio::sync::Mutex;
 
+use super::secrets;
+
 /// The number of messages that can wait for a slow reader. Further messages are dropped.
 const QUEUE: usize = 1024;
 
@@ -46,9 +48,10 @@ enum Message {
 }
 
 /// Escapes control characters, so that text from a server can neither control the terminal nor imitate our messages.
+/// All text for people passes through here, so this also masks a misplaced URL.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
+    for character in secrets::mask_misplaced(text).chars() {
         match character {
             '\t' => escaped.push('\t'),
             control if control.is_control() => escaped.extend(control.escape_default()),
@@ -59,8 +62,9 @@ pub(crate) fn escape(text: &str) -> String {
 }
 
 /// Escapes the control characters that JSON allows in a string, but on which a terminal would act.
-fn escape_in_json(json: &str) -> String {
-    let escape = |c: char| if c.is_control() { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+pub(crate) fn escape_in_json(json: &str) -> String {
+    let escape =
+        |c: char| if c.is_control() && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
     json.chars().map(escape).collect()
 }
 

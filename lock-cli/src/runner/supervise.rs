@@ -98,11 +98,10 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Waits until the killed processes are gone. Warns and returns `false` if that takes long.
-    async fn await_kill(&self, kill: impl Future<Output = ()>) -> bool {
+    /// Waits until the killed processes are gone, and warns if that takes long.
+    async fn await_kill(&self, kill: impl Future<Output = ()>) {
         let mut kill = pin!(kill);
-        let is_prompt = tokio::time::timeout(TO_DIE, &mut kill).await.is_ok();
-        if !is_prompt {
+        if tokio::time::timeout(TO_DIE, &mut kill).await.is_err() {
             exit::complain(&format!(
                 "{:?}: COMMAND cannot be stopped, so polylock waits for it. It may run as another user, or be stuck \
                  in the kernel",
@@ -110,7 +109,6 @@ impl<'a> Run<'a> {
             ));
             kill.await;
         }
-        is_prompt
     }
 }
 
@@ -336,20 +334,23 @@ impl<'a> Running<'a> {
                 signal = self.signals.next() => self.pass_on(signal),
             }
         };
-        // Kill the tree only if we must. If a shell has run `exec polylock run`, it also contains that shell's orphans.
-        if !is_done && !self.run.await_kill(self.tree.kill_including(self.supervisor_pid)).await {
-            return;
+        if !is_killed {
+            // The supervisor has the same deadline, so it may have been faster than we were.
+            tokio::task::yield_now().await;
+            is_killed =
+                std::iter::from_fn(|| self.supervisor.event().now_or_never()?).any(|it| it == Event::Killing);
         }
-        // The supervisor has the same deadline, so it may have been faster than we were.
-        tokio::task::yield_now().await;
-        let mut unread = std::iter::from_fn(|| self.supervisor.event().now_or_never()?);
-        if is_killed || unread.any(|event| event == Event::Killing) {
+        if is_killed {
             exit::complain(&format!(
-                "{:?}: COMMAND or a process that it started did not stop within {:.2?}, and was killed. To allow \
+                "{:?}: COMMAND or a process that it started did not stop within {:.2?}, so polylock kills it. To allow \
                  more time, raise --grace or the URL's `grace`",
                 self.run.name,
                 deadline.kill.saturating_since(since)
             ));
+        }
+        // Kill the tree only if we must. If a shell has run `exec polylock run`, it also contains that shell's orphans.
+        if !is_done {
+            self.run.await_kill(self.tree.kill_including(self.supervisor_pid)).await;
         }
     }
 }

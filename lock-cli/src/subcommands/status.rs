@@ -21,9 +21,11 @@ use crate::{
     connect::connection::with_locks,
     output::{
         exit::{self, Exit, Failure},
-        screen, spinner,
+        screen,
+        secrets::masked_url,
+        spinner,
         stderr::escape,
-        stdout::print,
+        stdout::{print, write_json},
         time::unix_time,
     },
     subcommands::jobs,
@@ -66,7 +68,7 @@ pub(crate) fn status(what: &args::Status) -> Result<u8, Failure> {
         exit::complain("nobody holds a lock or waits for one");
     }
     print(|out| match what.json {
-        true => lines.iter().try_for_each(|line| writeln!(out, "{}", json(line))),
+        true => lines.iter().try_for_each(|line| write_json(out, &json(line))),
         false => lines.iter().try_for_each(|line| describe_wrapped(out, line)),
     })?;
     let Some(within) = what.done_within else { return Ok(exit::of_listing(&errors)) };
@@ -165,7 +167,7 @@ fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
 }
 
 fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
-    write!(out, "{}: ", escape(&line.name))?;
+    write!(out, "{}: ", escape(masked_url(&line.name).as_ref().unwrap_or(&line.name)))?;
     match &*line.status.holders {
         [] if line.choices.is_empty() => writeln!(out, "free")?,
         [] => {

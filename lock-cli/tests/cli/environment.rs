@@ -175,5 +175,10 @@ fn a_command_that_cannot_be_killed_is_reported_once() {
     run.signal(Signal::TERM);
     run.says("cannot be stopped");
     kill_process(child, Signal::KILL).unwrap();
-    assert_eq!((run.code(), run.errors().lines().count()), (Some(143), 1), "{}", run.errors());
+    assert_eq!(
+        (run.code(), run.errors().matches("cannot be stopped").count()),
+        (Some(143), 1),
+        "{}",
+        run.errors()
+    );
 }

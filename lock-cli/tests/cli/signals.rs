@@ -84,7 +84,9 @@ fn a_child_that_ignores_the_signal_is_killed_within_the_grace() {
     run.signal(Signal::TERM);
     assert_eq!(run.code(), Some(143));
     assert!(!runs(child));
-    assert!(run.errors().contains("within 375.00ms, and was killed. To allow more time, raise --grace"));
+    assert!(
+        run.errors().contains("within 375.00ms, so polylock kills it. To allow more time, raise --grace")
+    );
 }
 
 #[test]

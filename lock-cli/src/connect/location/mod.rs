@@ -202,7 +202,10 @@ pub(crate) fn withheld() -> Option<&'static str> {
 /// A single word before the host is known to be a user name only for the SQL servers. For Redis, it is a password.
 fn has_secret(url: &str) -> bool {
     let Ok(parsed) = Url::parse(url) else { return true };
-    let is_sql = matches!(parsed.scheme(), "postgres" | "postgresql" | "mysql" | "mariadb");
+    if parsed.scheme() == "file" && parsed.rest().starts_with("///") {
+        return false;
+    }
+    let is_sql = matches!(feature_of(parsed.scheme()), Some("postgres" | "mysql"));
     let login = parsed.rest().rsplit_once('@').map(|(login, _)| login);
     login.is_some_and(|login| !is_sql || login.contains(':')) || parsed.masked().to_string().contains("***")
 }
@@ -265,6 +268,8 @@ mod tests {
             "redis://h?password_file=/f",
             "postgres://app@h:5432/a",
             "mysql://app@h/a",
+            "postgresql+psycopg://app@h/a",
+            "file:///home/me@corp.example/locks",
         ] {
             assert!(!has_secret(open), "{open}");
         }

@@ -32,7 +32,11 @@ impl Outputs {
         };
         let json = serde_json::to_string_pretty(&comparison.results)
             .map_err(|error| failed("the results", error.into()))?;
-        let shown = if self.json_to_stdout { format!("{json}\n") } else { comparison.table() };
+        let shown = if self.json_to_stdout {
+            crate::output::stderr::escape_in_json(&json) + "\n"
+        } else {
+            comparison.table()
+        };
         let mut out = io::stdout().lock();
         match out.write_all(shown.as_bytes()).and_then(|()| out.flush()) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(failed("stdout", error)),

@@ -17,7 +17,7 @@ use crate::{
     output::{
         exit::{self, Exit, Failure},
         screen,
-        stdout::print,
+        stdout::{print, write_json},
     },
     process::Signals,
 };
@@ -41,9 +41,11 @@ pub(crate) fn check(what: &Check) -> Result<Exit, Failure> {
         if let Some(signal) = signal {
             return Ok(Exit::Signal(signal.as_raw()));
         }
-        print(|out| {
-            if what.json { writeln!(out, "{}", report.json()) } else { report.write(out, screen::width()) }
-        })?;
+        print(
+            |out| {
+                if what.json { write_json(out, &report.json()) } else { report.write(out, screen::width()) }
+            },
+        )?;
         Ok(Exit::Code(if report.is_ok() { 0 } else { exit::NO }))
     })
 }

@@ -20,7 +20,7 @@ use crate::{
     connect::{connection::with_location, location::Location},
     output::{
         exit::{self, Failure},
-        stdout::print,
+        stdout::{print, write_json},
     },
 };
 
@@ -51,7 +51,7 @@ pub(crate) fn jobs(what: &args::Jobs) -> Result<u8, Failure> {
             exit::complain(&format!("{name:?} has no recorded runs{hint}"));
             Ok(exit::NO)
         }
-        _ if what.json => print(|out| jobs.iter().try_for_each(|job| writeln!(out, "{}", json::job(job)))),
+        _ if what.json => print(|out| jobs.iter().try_for_each(|job| write_json(out, &json::job(job)))),
         _ if what.prometheus => {
             print(|out| out.write_all(Metrics::of(&overview, Some(&location.url)).into_text().as_bytes()))
         }

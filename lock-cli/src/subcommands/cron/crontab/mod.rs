@@ -8,6 +8,8 @@ mod name;
 mod percent;
 mod permissions;
 mod programs;
+#[cfg(test)]
+mod properties;
 mod shell;
 #[cfg(test)]
 mod tests;
@@ -245,6 +247,9 @@ impl<'a> Reader<'a> {
         {
             self.warn(r"as in cron, % ends the command, and the rest is its input; write \%, or add --literal-percent");
         }
+        if command.contains(r"\\") {
+            self.warn(r"the shell gets \\ unchanged, as from cronie, whereas Debian's cron turns it into \");
+        }
         (command, input)
     }
 
@@ -257,6 +262,11 @@ impl<'a> Reader<'a> {
             // Derive the name from the command. If several lines have the same command, the later lines get a numeric
             // suffix.
             let first = format!("{}{}", self.cron.prefix, name::of_command(user, command));
+            if name::may_show_a_secret(command) {
+                let warning = "the job's name shows a part of a variable's value, also in logs and metrics; choose a name \
+                               with a comment such as `# name: backup` above the line";
+                self.warnings.push((self.number, warning.into()));
+            }
             if is_taken(&first) {
                 let warning =
                     "an earlier line has this command; give each a `# name:`, or an edit can run one twice";

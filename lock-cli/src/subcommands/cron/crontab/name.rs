@@ -6,17 +6,30 @@ use polylock::recipes::stable_hash;
 ///
 /// The name shows only the program of the command, because its arguments may be secret.
 pub(super) fn of_command(user: Option<&str>, command: &str) -> String {
+    let file = program(command).and_then(|program| program.rsplit('/').next()).unwrap_or_default();
+    let file: String = file.chars().filter(|c| c.is_alphanumeric() || "._-".contains(*c)).take(32).collect();
+    let file = file.trim_start_matches('-');
+    let hash = stable_hash(&user.map_or_else(|| command.to_owned(), |user| format!("{user} {command}")));
+    format!("{}-{:08x}", if file.is_empty() { "job" } else { file }, hash >> 32)
+}
+
+/// Returns `true` if the word that names the job is really a part of a variable's value, as in `PASSWORD=p\&ss dump` or
+/// ``PASSWORD=`echo secret` dump``. The name cannot change, because all releases must derive the same one.
+pub(super) fn may_show_a_secret(command: &str) -> bool {
+    let Some(program) = program(command) else { return false };
+    let before = &command[..program.as_ptr().addr() - command.as_ptr().addr()];
+    let is_escaped = before.chars().nth_back(1) == Some('\\');
+    before.contains('=')
+        && (is_escaped || ["echo", "printf"].iter().any(|word| before.trim_end().ends_with(word)))
+}
+
+fn program(command: &str) -> Option<&str> {
     let is_program = |word: &&str| !word.contains('=') && !["exec", "env", "nice"].contains(word);
     let mut programs =
         command.split(['&', ';', '|']).filter_map(|part| part.split_whitespace().find(is_program));
     // Ignore everything after a quote, because the next word may be part of a secret value.
     let first = command.split(['\'', '"']).next().unwrap_or_default();
-    let program = programs.find(|program| *program != "cd").filter(|program| first.contains(program));
-    let file = program.and_then(|program| program.rsplit('/').next()).unwrap_or_default();
-    let file: String = file.chars().filter(|c| c.is_alphanumeric() || "._-".contains(*c)).take(32).collect();
-    let file = file.trim_start_matches('-');
-    let hash = stable_hash(&user.map_or_else(|| command.to_owned(), |user| format!("{user} {command}")));
-    format!("{}-{:08x}", if file.is_empty() { "job" } else { file }, hash >> 32)
+    programs.find(|program| *program != "cd").filter(|program| first.contains(program))
 }
 
 /// Replaces each random value, such as `0~30`, with a fixed value derived from the job's name.

@@ -8,7 +8,7 @@ use clap::Parser;
 use super::*;
 use crate::args::{Action, Args};
 
-fn read_with(flags: &str, text: &str) -> Result<(Vec<Line>, Vec<Remark>), Remark> {
+pub(super) fn read_with(flags: &str, text: &str) -> Result<(Vec<Line>, Vec<Remark>), Remark> {
     let words = ["polylock", "cron", "file"].into_iter().chain(flags.split_whitespace());
     let Action::Cron(cron) = Args::parse_from(words).action else { panic!() };
     parse(&cron, text)
@@ -214,6 +214,7 @@ fn suspicious_crontab_lines_get_a_warning() {
         ("0 0 */2 * * true", "--dialect busybox"),
         ("10 4 * * * * root true", "takes the first as seconds"),
         ("0 0 31 2 * true", "never runs"),
+        (r"@daily find . -exec true {} \\;", "1: the shell gets \\\\ unchanged"),
         ("@daily stranger report", "add --system"),
         ("HOME=/no/home\n@daily true", "2: the home directory /no/home does not exist"),
         ("SHELL=/no/shell\n@daily true", "2: the shell /no/shell does not exist"),
@@ -290,5 +291,21 @@ fn an_error_names_its_line_and_its_cause() {
     ] {
         let (number, why) = jobs(text).unwrap_err();
         assert!(number == line && why.contains(cause) && !why.contains("s3cr3t"), "{text}: {number}: {why}");
+    }
+}
+
+#[test]
+fn a_name_that_shows_a_secret_stays_and_gets_a_warning() {
+    for value in [r"p\&s3cr3t", r"p\;s3cr3t", r"p\ s3cr3t", "$(echo s3cr3t | base64 -d)", "`printf s3cr3t`"] {
+        let line = format!("@daily cd / && MYSQL_PWD={value} true");
+        let warning = warnings("", &line);
+        assert!(first_job("", &line).name.starts_with("s3cr3t-"), "{line}");
+        assert!(warning.contains("1: the job's name") && !warning.contains("s3cr3t"), "{line}: {warning}");
+        assert_eq!(warnings("", &format!("# name: dump\n{line}")), "");
+    }
+    for command in
+        ["P=$(cat /run/secrets/db) true", "P='a\\ b' true", r"cd /my\ files && true", "D=`date` true"]
+    {
+        assert_eq!(warnings("", &format!("@daily {command}")), "", "{command}");
     }
 }
