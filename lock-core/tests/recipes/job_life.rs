@@ -91,7 +91,7 @@ impl Calendar {
 }
 
 /// Returns the time that lies this many seconds after the start of the calendar.
-fn at(second: u64) -> SystemTime {
+pub(crate) fn at(second: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + secs(DAY * (4 + 7 * 3000) + second)
 }
 
@@ -109,28 +109,6 @@ fn replicas(count: usize) -> (Calendar, Vec<Lock>) {
 async fn complete(once: Once) {
     let Once::Due(job) = once else { panic!("{once:?}") };
     job.complete().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_start_after_an_edit_runs_only_for_a_time_since_then() {
-    let (calendar, locks) = replicas(1);
-    let start =
-        async |hour: u64, second| calendar.start(&locks[0], &cron(&format!("0 {hour} * * 1")), second).await;
-    complete(start(9, 9 * HOUR + 600).await).await;
-    for second in [3 * DAY, 4 * DAY] {
-        let once = start(10, second).await;
-        assert!(matches!(once, Once::Skipped(Skip::NewSchedule(since)) if since == at(3 * DAY)), "{once:?}");
-    }
-    let history = locks[0].history().await.unwrap();
-    assert_eq!(
-        (history.schedule.unwrap(), history.next),
-        ("0 10 * * 1".into(), Some(Next::At(at(7 * DAY + 10 * HOUR))))
-    );
-    // A late start runs the missed scheduled time. After the schedule is edited, a punctual start proves that the new
-    // schedule was in effect.
-    complete(start(10, 8 * DAY).await).await;
-    complete(start(11, 14 * DAY + 11 * HOUR + 5).await).await;
-    complete(start(11, 22 * DAY).await).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,15 +184,6 @@ async fn a_pause_lets_the_run_finish_and_no_burst_follows() {
         log.text()
     );
     assert!(!log.text().contains("missed"), "{}", log.text());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_period_is_still_due_after_a_pause() {
-    let (calendar, locks) = replicas(1);
-    let daily = Schedule::every(secs(DAY)).unwrap().in_time_zone("UTC").unwrap();
-    locks[0].pause(Some(secs(HOUR))).await.unwrap();
-    assert!(matches!(calendar.start(&locks[0], &daily, 600).await, Once::Skipped(Skip::Paused(_))));
-    complete(calendar.start(&locks[0], &daily, 2 * HOUR).await).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -421,18 +390,6 @@ async fn a_missed_time_starts_only_within_the_catch_up_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_catch_up_limit_allows_punctual_retries_but_none_at_a_later_rollout() {
-    let plain = cron("10 * * * *").with_catch_up(secs(60));
-    for (schedule, starts) in [(plain.clone(), &[600][..]), (plain.with_retry_after(secs(100)), &[600, 700])]
-    {
-        let (calendar, locks) = replicas(1);
-        assert_eq!(replica(&calendar, &locks[0], &schedule, 800, true).await, starts);
-        calendar.sleep_to(1000).await;
-        assert_eq!(replica(&calendar, &locks[0], &schedule, 2000, true).await, [0; 0]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_forgotten_job_that_comes_back_waits_for_its_next_time() {
     for (fails, back, next) in [(false, HOUR + 900, 2 * HOUR + 600), (true, 900, HOUR + 600)] {
         let (calendar, locks) = replicas(1);
@@ -443,24 +400,6 @@ async fn a_forgotten_job_that_comes_back_waits_for_its_next_time() {
         assert_eq!(replica(&calendar, lock, &schedule, next + 1, false).await, [next]);
         assert_eq!(lock.history().await.unwrap().runs.len(), 2);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn detached_runs_overlap_and_record_their_outcomes_but_are_never_repeated() {
-    let (calendar, locks) = replicas(2);
-    let (schedule, mut runs) = (cron("* * * * *"), Vec::new());
-    for second in [0, 60] {
-        let Once::Due(job) = calendar.start(&locks[0], &schedule, second).await else { panic!() };
-        runs.push(job.detach().await.unwrap());
-    }
-    assert!(runs.pop().unwrap().end(Outcome::TimedOut).await);
-    assert_eq!(locks[1].history().await.unwrap().last_done, None);
-    assert!(matches!(calendar.start(&locks[1], &schedule, 70).await, Once::Done(_)));
-    assert!(runs.pop().unwrap().end(Outcome::Done).await);
-    let history = locks[1].history().await.unwrap();
-    let runs: Vec<_> = history.runs.iter().map(|run| (run.outcome, run.took.unwrap())).collect();
-    assert_eq!(runs, [(Outcome::TimedOut, secs(0)), (Outcome::Done, secs(70))]);
-    assert_eq!((history.last_done.unwrap().at, history.next), (at(70), Some(Next::At(at(120)))));
 }
 
 #[tokio::test(start_paused = true)]

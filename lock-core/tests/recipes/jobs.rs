@@ -48,22 +48,6 @@ async fn the_history_tells_how_each_run_ended() {
 }
 
 #[tokio::test]
-async fn a_job_that_is_done_runs_again_if_it_is_asked_to_or_reset() {
-    let [lock] = machines(&Memory::new());
-    let slot = Slot::every(HOUR).unwrap().with_max_attempts(1);
-    due(&lock, &slot).await.complete().await.unwrap();
-    due(&lock, &slot.clone().again()).await.fail(Outcome::Failed(None)).await.unwrap();
-    assert!(matches!(lock.once(&slot).await.unwrap(), Once::Done(_)));
-
-    let guard = lock.acquire().await.unwrap();
-    assert_eq!(guard.reset_key("v1").await.unwrap(), None);
-    let forgotten = guard.reset_slots().await.unwrap().unwrap();
-    assert_eq!((forgotten.slot, forgotten.attempts, forgotten.completion.is_some()), (slot.start(), 2, true));
-    drop(guard);
-    assert_eq!(due(&lock, &slot).await.attempts(), 1);
-}
-
-#[tokio::test]
 async fn all_jobs_are_listed_although_they_fill_several_records() {
     let locks = Locks::new(Memory::new()).unwrap();
     let names: Vec<_> = (0..40).map(|number| format!("{number:0255}")).collect();

@@ -6,9 +6,20 @@
 mod any_lock;
 mod basics;
 #[cfg(feature = "schedule")]
+mod coverage;
+#[cfg(feature = "schedule")]
+#[path = "../support/generated.rs"]
+mod generated;
+#[cfg(feature = "schedule")]
 mod job_life;
+#[cfg(feature = "schedule")]
+mod job_model;
 mod jobs;
 #[cfg(feature = "schedule")]
 mod loops;
+#[cfg(feature = "schedule")]
+mod repeat_model;
 #[path = "../support/mod.rs"]
 mod support;
+#[cfg(feature = "schedule")]
+mod timetable;

@@ -1,5 +1,6 @@
 use std::{
     collections::VecDeque,
+    fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -75,6 +76,15 @@ struct Plan {
     next: VecDeque<(RequestKind, Injection)>,
     always: Vec<(RequestKind, Injection)>,
     calls: Vec<RequestKind>,
+    hook: Option<Hook>,
+}
+
+struct Hook(Box<dyn FnMut(RequestKind) -> Injection + Send>);
+
+impl fmt::Debug for Hook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Hook")
+    }
 }
 
 impl<B: Backend> Faulty<B> {
@@ -98,11 +108,17 @@ impl Script {
         plan.always.push((kind, injection));
     }
 
+    /// Calls `hook` before each later request to choose its fault, instead of following the rest of the plan.
+    pub(crate) fn decide(&self, hook: impl FnMut(RequestKind) -> Injection + Send + 'static) {
+        self.plan().hook = Some(Hook(Box::new(hook)));
+    }
+
     /// Clears all planned faults, and resumes the requests that are hanging.
     pub(crate) fn heal(&self) {
         let mut plan = self.plan();
         plan.next.clear();
         plan.always.clear();
+        plan.hook = None;
         drop(plan);
         self.0.healed.send_modify(|times| *times += 1);
     }
@@ -119,6 +135,9 @@ impl Script {
     fn begin(&self, kind: RequestKind) -> Injection {
         let mut plan = self.plan();
         plan.calls.push(kind);
+        if let Some(Hook(hook)) = &mut plan.hook {
+            return hook(kind);
+        }
         let planned = plan.next.iter().position(|(planned, _)| *planned == kind);
         if let Some((_, injection)) = planned.and_then(|index| plan.next.remove(index)) {
             return injection;

@@ -69,3 +69,13 @@ pub(crate) fn millis(n: u64) -> Duration {
 pub(crate) fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
+
+/// Runs a future on a runtime of its own, whose time is paused.
+pub(crate) fn on_paused_time<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .unwrap()
+        .block_on(future)
+}
