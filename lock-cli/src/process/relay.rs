@@ -67,7 +67,7 @@ pub(crate) struct Relay {
 
 /// Waits until the output of all commands has been written, and warns if a slow reader makes us drop some of it.
 ///
-/// A process that a job has left in the background keeps its pipes open, so a second with empty queues ends the wait too.
+/// A process that a job has left in the background keeps its pipes open, so an idle second ends the wait too.
 pub(crate) async fn output_copied() {
     let is_idle = || [&STDOUT, &STDERR].iter().all(|stream| stream.room.available_permits() == QUEUE);
     PENDING.close();

@@ -17,8 +17,8 @@
 //!   goes for Ctrl-\ and a hang-up.
 //! - **The jobs of a crontab have no terminal,** as under cron.
 //!
-//! On Linux, a [witness](super::witness) reports the signals that COMMAND's group receives. Elsewhere, we see only those
-//! that stop or kill COMMAND itself. `tests/cli/terminal/situations.rs` compares the result with flock(1).
+//! On Linux, a [witness](super::witness) reports the signals that COMMAND's group receives. Elsewhere, we see only
+//! those that stop or kill COMMAND itself. `tests/cli/terminal/situations.rs` compares the result with flock(1).
 
 use std::{
     ffi::OsStr,
@@ -46,7 +46,7 @@ use super::{
 use crate::output::exit::Exit;
 
 /// How long a request of our group waits for each attempt. If the request has also stopped our caller, the shell takes
-/// the terminal in this time. Continuing the caller sooner could leave it reading the input that is meant for the shell.
+/// the terminal in this time. Continuing the caller sooner could leave it reading input that is meant for the shell.
 const REQUEST_DELAY: Duration = Duration::from_millis(100);
 
 /// Whether TTIN and TTOU have lost their default action, which also affects the later runs of `--repeat`.

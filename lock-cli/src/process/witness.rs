@@ -22,7 +22,8 @@ pub(super) const WAS_TYPED: Signal = Signal::URG;
 /// Linux delivers pending signals in the order of their numbers, so this one comes after those that are reported.
 const DISMISSAL: Signal = Signal::VTALARM;
 
-/// Starts the witness in COMMAND's group. It inherits the supervisor's socket and signal mask, so block all signals first.
+/// Starts the witness in COMMAND's group. It inherits the supervisor's socket and signal mask, so block all signals
+/// first.
 pub(super) fn start(group: Pid) -> Option<Pid> {
     let mut witness = super::this_binary();
     witness.arg(ARGUMENT).arg(getpid().to_string()).process_group(group.as_raw_nonzero().get());
