@@ -36,7 +36,11 @@ impl Engine {
             let Some(head) = self.become_head(ticket, settings, deadline).await? else {
                 return Ok(None);
             };
-            let lock = self.request(head, settings, true, deadline).await?;
+            let lock = match self.request(head, settings, true, deadline).await {
+                // The runtime that opened the locks has shut down, so wait on the caller's runtime.
+                Err(error) if error.kind() == ErrorKind::NoRuntime && error.is_worth_retrying() => continue,
+                lock => lock?,
+            };
             // Check that the lock is still held. Its lease may have ended since the grant, for example because the
             // machine was suspended.
             let Some(ended) = lock.as_ref().and_then(|lock| lock.ended()) else { return Ok(lock) };

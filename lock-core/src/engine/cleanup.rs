@@ -294,8 +294,8 @@ async fn release_between_renewals(
     };
     // A background release of a held lock is retried even after a refusal, because an operator may restore the missing
     // permission.
-    let is_urgent = tenure.is_some() && place != ReleaseIn::Caller;
-    requests.release_until_answered(claim, until, is_urgent, place).await
+    let despite_refusals = tenure.is_some() && place != ReleaseIn::Caller;
+    requests.release_until_answered(claim, until, despite_refusals, place).await
 }
 
 fn no_runtime() -> Error {

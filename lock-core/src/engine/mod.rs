@@ -40,9 +40,7 @@ use tokio::{
 };
 use tokio_util::task::TaskTracker;
 
-use self::{
-    cleanup::Cleanup, flow::Flow, local_queue::LocalQueues, owned_task::IdleSince, renewal::Renewals,
-};
+use self::{cleanup::Cleanup, flow::Flow, local_queue::LocalQueues, owned_task::Probe, renewal::Renewals};
 pub(crate) use self::{
     held_lock::HeldLock,
     lazy::LazyBackend,
@@ -69,7 +67,7 @@ pub(crate) struct Engine {
     renewals: Renewals,
     /// The runtime on which the application opened the locks.
     pub(crate) application: Handle,
-    idle_since: IdleSince,
+    probe: Probe,
     /// The runtime for renewals and background releases.
     pub(crate) background: Handle,
     /// Tracks the claims, renewals and releases, so that [`close`](Self::close) can wait for them.
@@ -104,7 +102,7 @@ impl Engine {
             requests,
             lazy,
             application,
-            idle_since: IdleSince::default(),
+            probe: Probe::default(),
             background: background.clone(),
             tasks,
             closing: Closing::new(None),

@@ -28,11 +28,14 @@ use crate::{
     backend::{Moment, Mutex},
 };
 
-/// How long the application's runtime may leave a woken task waiting before callers stand in for their tasks.
+/// How long the application's runtime may leave a probe waiting before callers stand in for their tasks.
 const STAND_IN_AFTER: Duration = Duration::from_millis(20);
 
-/// When a caller first found its task waiting to be polled. Each poll by any of the engine's tasks clears this.
-pub(super) type IdleSince = Arc<Mutex<Option<Moment>>>;
+/// How long it may do so before new tasks go to their callers' runtimes, because an idle runtime never frees its tasks.
+const AVOID_AFTER: Duration = Duration::from_secs(1);
+
+/// When a task was spawned to find out whether the application's runtime runs, unless that task has run.
+pub(super) type Probe = Arc<Mutex<Option<Moment>>>;
 
 /// A task whose future is dropped together with this handle.
 ///
@@ -42,8 +45,18 @@ struct OwnedTask<'a> {
     engine: &'a Engine,
     task: JoinHandle<()>,
     slot: Weak<Slot>,
-    /// The slot, if the caller may poll it. Only then does the future outlive the task's runtime.
-    shared: Option<Arc<Slot>>,
+    place: Place,
+}
+
+/// The runtime of a task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// The application's runtime, which has workers or is the caller's own.
+    Application,
+    /// The application's runtime, which may become idle or shut down while the caller goes on.
+    Doubtful,
+    /// The caller's runtime, because the application's runtime is idle or gone.
+    Caller,
 }
 
 /// The place where the future rests between two polls.
@@ -63,47 +76,73 @@ struct Wakers {
 
 impl Engine {
     /// Runs `future` in a task, and returns its output. Dropping the result drops `future`.
+    ///
+    /// If the task's runtime shuts down, `future` is dropped too, because it may have timers there. The error is then
+    /// worth retrying if the caller's runtime can take the next task.
     pub(super) fn run_in_a_task<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> impl Future<Output = Result<T>> {
         let (sender, output) = oneshot::channel();
-        let task = OwnedTask::spawn(self, Box::pin(future.map(|output| drop(sender.send(output)))));
-        let gone = |_| Error::new(ErrorKind::NoRuntime, "the runtime on which the wait began has shut down");
+        let mut task = OwnedTask::spawn(self, Box::pin(future.map(|output| drop(sender.send(output)))));
         // Ignore Tokio's budget, which a caller inside `futures::executor::block_on` can never refill.
         unconstrained(async move {
             tokio::select! {
                 biased;
-                output = output => output.map_err(gone),
+                output = output => if let Ok(output) = output { return Ok(output) },
                 never = task.stand_in() => match never {},
             }
+            let error = Error::new(ErrorKind::NoRuntime, "the runtime on which the wait began has shut down");
+            if task.place != Place::Doubtful || !(&mut task.task).await.is_err_and(|end| end.is_cancelled()) {
+                return Err(error);
+            }
+            self.cleanup.shutdown.begun().await;
+            Err(error.worth_retrying())
+        })
+    }
+
+    /// Returns since when the application's runtime has left a probe waiting, and spawns a probe if there is none.
+    fn idle_since(&self) -> Moment {
+        *self.probe.lock().get_or_insert_with(|| {
+            let probe = self.probe.clone();
+            self.application.spawn(async move { *probe.lock() = None });
+            self.now()
         })
     }
 }
 
 impl<'a> OwnedTask<'a> {
     fn spawn(engine: &'a Engine, future: BoxFuture<'static, ()>) -> Self {
+        let callers = engine.callers_runtime();
+        let place = if callers.id() == engine.application.id() {
+            Place::Application
+        } else if engine.cleanup.shutdown.has_begun() || engine.idle_since() + AVOID_AFTER <= engine.now() {
+            Place::Caller
+        } else {
+            Place::Doubtful
+        };
         let own = Arc::new(Slot { future: Mutex::new(Some(future)), wakers: Arc::default() });
-        let shared = (engine.callers_runtime().id() != engine.application.id()).then(|| own.clone());
-        let (slot, idle_since) = (Arc::downgrade(&own), engine.idle_since.clone());
-        let task = engine.application.spawn(poll_fn(move |context| {
+        let slot = Arc::downgrade(&own);
+        let runtime = if place == Place::Caller { &callers } else { &engine.application };
+        let task = runtime.spawn(poll_fn(move |context| {
             own.wakers.task.register(context.waker());
-            let poll = own.poll();
-            *idle_since.lock() = None;
-            poll
+            own.poll()
         }));
-        Self { engine, task, slot, shared }
+        Self { engine, task, slot, place }
     }
 
-    /// Polls the future whenever it is woken while the task's runtime seems to be idle, if the caller may do so.
+    /// Polls the future whenever it is woken, unless the application's runtime does so.
     async fn stand_in(&self) -> Infallible {
-        let (Some(slot), engine) = (&self.shared, self.engine) else { return pending().await };
+        if self.place == Place::Application {
+            return pending().await;
+        }
         loop {
-            poll_fn(|context| slot.poll_woken(context)).await;
-            let since = *engine.idle_since.lock().get_or_insert_with(|| engine.now());
-            if engine.now() < since + STAND_IN_AFTER {
-                engine.requests.clock.sleep_until(since + STAND_IN_AFTER).await;
-            } else {
+            poll_fn(|context| self.slot.upgrade().map_or(Poll::Pending, |slot| slot.poll_woken(context)))
+                .await;
+            let from = self.engine.idle_since() + STAND_IN_AFTER;
+            if self.place == Place::Doubtful && self.engine.now() < from {
+                self.engine.requests.clock.sleep_until(from).await;
+            } else if let Some(slot) = self.slot.upgrade() {
                 let _ = slot.poll();
             }
         }

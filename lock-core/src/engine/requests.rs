@@ -183,8 +183,8 @@ impl Requests {
         answer.await.map_err(|error| error.during(doing, name))
     }
 
-    /// Releases a claim in any state, and retries until the server answers or `until` has passed. Unless the release
-    /// `is_urgent`, a permanent error stops the retries, and flow control may skip some of them.
+    /// Releases a claim in any state, and retries until the server answers or `until` has passed. A permanent error
+    /// stops the retries unless `despite_refusals` is set. Without it, a background release also takes turns with others.
     ///
     /// The timeout doubles whenever a request times out. Otherwise, a release that needs a new connection or several
     /// round trips might never succeed on a slow server.
@@ -192,7 +192,7 @@ impl Requests {
         &self,
         claim: &Claim,
         until: Moment,
-        is_urgent: bool,
+        despite_refusals: bool,
         place: ReleaseIn,
     ) -> Result<Release> {
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
@@ -217,14 +217,17 @@ impl Requests {
                 Err(error) => error,
             };
             repeated = true;
-            loop {
-                let again = self.clock.now() + backoff.pause();
-                if !(error.is_worth_retrying() || is_urgent) || again >= until {
+            let again = self.clock.now() + backoff.pause();
+            if !(error.is_worth_retrying() || despite_refusals) || again >= until {
+                return Err(error);
+            }
+            self.clock.sleep_until(again).await;
+            let takes_turns = !despite_refusals && place != ReleaseIn::Caller;
+            while takes_turns
+                && !self.flow.turn_to_repeat(until.min(self.clock.now() + backoff.pause())).await
+            {
+                if self.clock.now() >= until {
                     return Err(error);
-                }
-                self.clock.sleep_until(again).await;
-                if is_urgent || place == ReleaseIn::Caller || self.flow.may_repeat_release() {
-                    break;
                 }
             }
         }

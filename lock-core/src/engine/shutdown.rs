@@ -88,6 +88,10 @@ impl Shutdown {
         self.begun.cancelled().await;
     }
 
+    pub(crate) fn has_begun(&self) -> bool {
+        self.begun.is_cancelled()
+    }
+
     /// Records that the final wait for releases has finished and the backend is closed.
     pub(crate) fn complete(&self) {
         self.is_complete.store(true, SeqCst);

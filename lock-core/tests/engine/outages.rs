@@ -121,10 +121,16 @@ async fn the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them() 
     }
     sleep(secs(10)).await;
     let releases = script.calls(RequestKind::Release);
-    assert!((TRIES..4 * TRIES).contains(&releases), "{releases} releases");
+    assert!((TRIES..3 * TRIES).contains(&releases), "{releases} releases");
     assert_eq!(world.store.lock_count(), TRIES);
     script.heal();
-    sleep(secs(2)).await;
+    while world.store.lock_count() == TRIES {
+        sleep(millis(1)).await;
+    }
+    // The first success lets the others go on, except for the few that are in the pause after their own turn.
+    sleep(millis(1)).await;
+    assert!(world.store.lock_count() <= 8, "{} locks are left", world.store.lock_count());
+    sleep(secs(1)).await;
     assert_eq!(world.store.lock_count(), 0);
 }
 

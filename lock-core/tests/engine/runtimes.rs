@@ -1,7 +1,7 @@
 //! Tests that a wait makes progress if the runtime that opened the locks runs, or if its caller polls it.
 
 use std::{
-    future::ready,
+    future::{poll_fn, ready},
     pin::{Pin, pin},
     sync::{Arc, mpsc},
     task::{Context, Poll, Wake, Waker},
@@ -9,7 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lock_core::{ErrorKind, Guard, Locks, Options, Result, memory::Memory};
+use async_trait::async_trait;
+use lock_core::{
+    ErrorKind, Guard, Locks, Options, Result,
+    backend::{Attempt, Backend, Busy, Claim, Mutex, Release, Renewal},
+    guarantees::Guarantees,
+    memory::Memory,
+};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::oneshot,
@@ -134,12 +140,64 @@ fn a_wait_leaves_the_queue_at_its_timeout_although_the_callers_runtime_is_blocke
 #[test]
 fn a_dropped_wait_leaves_the_queue_whatever_becomes_of_the_opener() {
     for opener in OPENERS {
-        let Stage { locks, wait, held, store, _opener, .. } = Stage::new(opener, HOUR);
+        let Stage { locks, wait, held, store, caller: _caller, _opener } = Stage::new(opener, HOUR);
         drop(wait);
         until("the wait stays in the queue", || locks.statistics().release.answers == 1);
         drop(held);
         until("the dropped wait has taken the lock", || store.lock_count() == 0);
     }
+}
+
+/// Reports the lock as busy once, and then sleeps on the runtime that polls the notification, as the S3 backend does.
+#[derive(Debug)]
+struct SleepsOnce(Memory, Mutex<Option<oneshot::Sender<()>>>);
+
+#[async_trait]
+impl Backend for SleepsOnce {
+    fn guarantees(&self) -> Guarantees {
+        self.0.guarantees()
+    }
+
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        let Some(sleeping) = self.1.lock().take() else { return self.0.acquire(claim).await };
+        let notification = Box::pin(async {
+            sleeping.send(()).unwrap();
+            tokio::time::sleep(HOUR).await;
+            None
+        });
+        Ok(Attempt::Busy(Busy::new(Some(notification), HOUR)))
+    }
+
+    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        self.0.renew(claim).await
+    }
+
+    async fn release(&self, claim: &Claim) -> Result<Release> {
+        self.0.release(claim).await
+    }
+}
+
+#[test]
+fn a_wait_survives_the_opener_although_it_has_a_timer_there() {
+    let ([opener, caller], (sleeping, sleeps)) = ([(); 2].map(|()| current_thread()), oneshot::channel());
+    let backend = SleepsOnce(Memory::new(), Mutex::new(Some(sleeping)));
+    let lock = opener.block_on(async { Locks::new(backend) }).unwrap().lock("x").unwrap();
+    let mut wait = Box::pin(async move { lock.acquire().await });
+    assert!(caller.block_on(poll_fn(|context| Poll::Ready(wait.as_mut().poll(context).is_pending()))));
+    in_time(move || opener.block_on(sleeps)).unwrap();
+    assert!(in_time(move || caller.block_on(wait)).unwrap().is_held());
+}
+
+#[test]
+fn waits_leave_no_tasks_on_an_opener_that_has_been_idle_for_a_second() {
+    let [opener, caller] = [(); 2].map(|()| current_thread());
+    let lock = opener.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
+    let _held = caller.block_on(lock.acquire()).unwrap();
+    let tasks_after_a_wait = |timeout| {
+        assert!(caller.block_on(lock.acquire_within(timeout)).unwrap().is_none());
+        opener.metrics().num_alive_tasks()
+    };
+    assert_eq!(tasks_after_a_wait(secs(2)), tasks_after_a_wait(SHORT));
 }
 
 /// Tokio stops a task after 128 operations until it has returned to its runtime, which a blocked worker never does.

@@ -92,7 +92,6 @@ async fn a_waiter_keeps_to_a_long_delay_until_its_timeout() {
         () = until("the first request", || requests.load(SeqCst) > 0) => {}
         ended = &mut wait => panic!("{ended:?}"),
     }
-    // Count while the wait is pending, because its end sends a release.
     assert!(timeout(Duration::from_secs(2), &mut wait).await.is_err());
     assert_eq!(requests.load(SeqCst), 1);
 

@@ -14,12 +14,13 @@
 //! | `application_releases` | Does the same on the application's runtime. It is separate so that a blocked runtime cannot starve the other releases. | 8 to 64 | `releases_on_a_blocked_runtime_delay_no_other` |
 //! | `given_up` | Holds new claims back while cancelled ones still await their release. | 8 per name, 512 in all | `dropped_waits_do_not_pile_up` |
 //! | [`name_turn`](Flow::name_turn) | Keeps a name whose releases hang from using up the limit of releases. | 1 per name | `a_name_whose_release_hangs_delays_no_other` |
-//! | [`may_repeat_release`](Flow::may_repeat_release) | Keeps the releases of failed tries from flooding a server that fails them all. | 4 per second | `the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them` |
+//! | `failed_releases` | Keeps the releases of failed tries from flooding a server that fails them all. | 4 retries per second | `the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them` |
 //!
 //! A renewal or a release that has queued too long bypasses its limit, so that it is sent before the lease expires.
 //! All servers of a backend share the limits, so one shard that hangs can delay new claims on the others.
 
 mod adaptive_limit;
+mod failed_releases;
 mod given_up;
 mod held_back;
 mod pending;
@@ -43,6 +44,7 @@ pub(crate) use self::{
 };
 use self::{
     adaptive_limit::{AdaptiveLimit, Speed},
+    failed_releases::FailedReleases,
     given_up::GivenUpClaims,
     held_back::HeldBack,
     renewal_limit::RenewalLimit,
@@ -50,15 +52,11 @@ use self::{
 use super::closed;
 use crate::{
     Name, Result,
-    backend::{Claim, Clock, Moment, Mutex, Shares, random_part},
+    backend::{Claim, Clock, Moment, Shares, random_part},
 };
 
 const MAX_ACQUIRES: usize = 256;
 const MAX_RELEASES: usize = 64;
-
-/// After this many failed releases in a row, the claims that never held their locks share one pause between retries.
-const MANY_FAILURES: usize = 8;
-const PAUSE_AFTER_MANY: Duration = Duration::from_millis(250);
 
 /// Decides when each request of a client may be sent. The table of this module describes the limits.
 #[derive(Debug)]
@@ -71,8 +69,7 @@ pub(crate) struct Flow {
     application_releases: AdaptiveLimit,
     given_up: Arc<GivenUpClaims>,
     held_back: HeldBack,
-    /// How many background releases in a row have failed, and when the last one ended.
-    failed_releases: Mutex<(usize, Moment)>,
+    failed_releases: FailedReleases,
     /// The value of [`last_answer`](Self::last_answer), in nanoseconds since the start of the clock.
     last_answer: AtomicU64,
     clock: Arc<dyn Clock>,
@@ -103,7 +100,7 @@ impl Flow {
             application_releases: AdaptiveLimit::new(MAX_RELEASES),
             given_up: Arc::default(),
             held_back: HeldBack::default(),
-            failed_releases: Mutex::new((0, clock.now())),
+            failed_releases: FailedReleases::default(),
             last_answer: AtomicU64::new(0),
             clock,
             request_timeout,
@@ -196,17 +193,24 @@ impl Flow {
         }
     }
 
-    /// Notes whether the server has answered a background release.
-    pub(crate) fn release_ended(&self, is_answered: bool) {
-        let (count, last) = &mut *self.failed_releases.lock();
-        let earlier = if *last > self.last_answer() { *count } else { 0 };
-        (*count, *last) = (if is_answered { 0 } else { earlier + 1 }, self.clock.now());
+    /// Waits until a failed release of a claim that never held its lock may be repeated. Returns `false` if that has
+    /// not happened by `next_chance`.
+    pub(crate) async fn turn_to_repeat(&self, next_chance: Moment) -> bool {
+        let recovered = self.failed_releases.recovered();
+        self.failed_releases.take_turn(self.clock.now(), self.last_answer())
+            || tokio::select! {
+                biased;
+                () = recovered => true,
+                () = self.clock.sleep_until(next_chance) => false,
+            }
     }
 
-    /// Returns `false` if many releases in a row have failed, one of them just now, and no acquire was answered since.
-    pub(crate) fn may_repeat_release(&self) -> bool {
-        let (count, last) = *self.failed_releases.lock();
-        count < MANY_FAILURES || last <= self.last_answer() || self.clock.now() >= last + PAUSE_AFTER_MANY
+    /// Notes whether the server has answered a background release.
+    pub(crate) fn release_ended(&self, is_answered: bool) {
+        match is_answered {
+            true => self.failed_releases.succeeded(),
+            false => self.failed_releases.failed(self.clock.now(), self.last_answer()),
+        }
     }
 
     /// Waits until no other exclusive claim of the same lock is being released in the background.
