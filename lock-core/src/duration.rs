@@ -24,8 +24,7 @@ pub fn parse_duration(text: &str) -> Result<Duration> {
 /// for every lock.
 pub fn warn_of_months(text: &str) {
     static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    if text.contains('M') && humantime::parse_duration(text.trim()).is_ok() && !HAS_WARNED.swap(true, Relaxed)
-    {
+    if text.contains('M') && with_units(text.trim()).is_some() && !HAS_WARNED.swap(true, Relaxed) {
         tracing::warn!(
             target: "polylock::duration",
             "the M in the duration {text:?} means months; write m for minutes, or spell out `months`"
@@ -46,12 +45,24 @@ pub fn parse_duration_quietly(text: &str) -> Result<Duration> {
         "weekly" => Some(Duration::from_secs(7 * 24 * 3600)),
         lower => match lower.parse() {
             Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-            Err(_) => humantime::parse_duration(text).or_else(|_| humantime::parse_duration(lower)).ok(),
+            Err(_) => with_units(text).or_else(|| with_units(lower)),
         },
     };
     parsed.ok_or_else(|| {
         Error::invalid_input("expected a number of seconds, or a duration such as 500ms, 10m, 1h or 1d")
     })
+}
+
+/// Parses a duration such as `1h 30m`. This first adds up the parts, because humantime can panic if their sum overflows.
+fn with_units(text: &str) -> Option<Duration> {
+    let (mut rest, mut sum) = (text, Duration::ZERO);
+    while let Some(unit) = rest.find(char::is_alphabetic) {
+        let part;
+        (part, rest) =
+            rest.split_at(rest[unit..].find(|c: char| c.is_ascii_digit()).map_or(rest.len(), |at| unit + at));
+        sum = sum.checked_add(humantime::parse_duration(part).ok()?)?;
+    }
+    humantime::parse_duration(text).ok()
 }
 
 #[cfg(test)]
