@@ -1,6 +1,6 @@
 use std::time::{Duration, SystemTime};
 
-use crate::{outcome::Outcome, state::Record};
+use crate::{outcome::Outcome, recipes::jobs::time::wall_time::millis, state::Record};
 
 /// The minimum retry delay, which keeps a job that fails immediately from running in a busy loop.
 pub(crate) const MIN_DELAY: Duration = Duration::from_millis(100);
@@ -40,7 +40,8 @@ impl Run {
         if self.outcome == Outcome::Interrupted {
             return self.ended();
         }
-        self.ended()
-            + first_delay.clamp(MIN_DELAY, Record::LIFETIME) * (1 << self.attempt.saturating_sub(1).min(6))
+        // Jobs measure time in whole milliseconds, so nobody would sleep for a fraction of one.
+        let first_delay = Duration::from_millis(millis(first_delay.clamp(MIN_DELAY, Record::LIFETIME)));
+        self.ended() + first_delay * (1 << self.attempt.saturating_sub(1).min(6))
     }
 }
