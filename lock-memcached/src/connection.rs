@@ -33,6 +33,12 @@ const PING: &str = "mn\r\n";
 /// The uptime, in seconds, that memcached reports immediately after it starts.
 const UPTIME_AT_START: u64 = 2;
 
+/// The most bytes of a line or of a value that polylock keeps. Its own values and memcached's lines are far shorter.
+const MAX_TEXT: u64 = 8192;
+
+/// The largest item that memcached can be set to accept.
+const MAX_ITEM: u64 = 1 << 30;
+
 /// One connection to the server. The server answers all requests in order, including cancelled ones. Each request also
 /// has an ID, which its answer repeats in the flag `O`.
 ///
@@ -139,6 +145,13 @@ impl Connection {
                 );
                 Err(Error::new(ErrorKind::Unsupported, text))
             }
+            "HD" | "VA" if answer.flag('c').is_some_and(|cas| self.token(cas).value() == u64::MAX) => {
+                let text = format!(
+                    "the clock or the CAS values of memcached at {} are too large for a fencing token",
+                    self.server
+                );
+                Err(Error::new(ErrorKind::Unsupported, text))
+            }
             _ => Ok(answer),
         }
     }
@@ -148,7 +161,7 @@ impl Connection {
     /// CAS values count the server's writes, starting at 1. Adding the start time in microseconds keeps tokens growing
     /// across a restart, unless the previous process averaged more than a million writes per second.
     pub(crate) fn token(&self, cas: u64) -> FencingToken {
-        FencingToken::new(self.server_started * 1_000_000 + cas)
+        FencingToken::new(self.server_started.saturating_mul(1_000_000).saturating_add(cas))
     }
 
     /// Returns the error for an answer that this request should never get.
@@ -242,15 +255,12 @@ async fn read_answer(read: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Answe
     let line = read_line(read).await?;
     let mut answer = Answer { line, value: String::new() };
     if answer.code() == "VA" {
-        let length: usize = answer
-            .line
-            .split(' ')
-            .nth(1)
-            .and_then(|length| length.parse().ok())
-            .ok_or(io::ErrorKind::InvalidData)?;
-        let mut value = vec![0; length + "\r\n".len()];
+        let length = answer.line.split(' ').nth(1).and_then(|length| length.parse().ok());
+        let length = length.filter(|length| *length <= MAX_ITEM).ok_or(io::ErrorKind::InvalidData)?;
+        let mut value = vec![0; MAX_TEXT.min(length) as usize];
         read.read_exact(&mut value).await?;
-        value.truncate(length);
+        tokio::io::copy_buf(&mut read.take(length - value.len() as u64), &mut tokio::io::sink()).await?;
+        read_line(read).await?;
         answer.value = String::from_utf8_lossy(&value).into_owned();
     }
     Ok(answer)
@@ -258,7 +268,7 @@ async fn read_answer(read: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Answe
 
 pub(crate) async fn read_line(read: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String> {
     let mut line = String::new();
-    read.read_line(&mut line).await?;
+    read.take(MAX_TEXT).read_line(&mut line).await?;
     match line.strip_suffix("\r\n") {
         Some(line) => Ok(line.into()),
         None => Err(io::ErrorKind::UnexpectedEof.into()),

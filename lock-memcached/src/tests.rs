@@ -58,6 +58,21 @@ async fn a_request_fails_if_a_proxy_hides_that_cas_is_disabled() {
 
 #[tokio::test]
 #[ignore = "needs a server: run `cargo xtask test`"]
+async fn impossible_numbers_and_lines_from_a_proxy_are_errors() {
+    let edits: [fn(String) -> Option<String>; 4] = [
+        |line| Some(line.replace("HD", "VA 1000000000000000")),
+        |line| Some(line.replace("HD", "HD c18446744073709551615")),
+        |line| Some(line.replace("STAT time ", "STAT time 99999999")),
+        |line| Some(line.replace("HD", &format!("HD {}", "x".repeat(10_000)))),
+    ];
+    for (number, edit) in edits.into_iter().enumerate() {
+        let server = Memcached::start().unwrap();
+        assert!(acquire(proxy(&server, edit).await).await.is_err(), "edit {number}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a server: run `cargo xtask test`"]
 async fn only_a_server_that_accepts_no_connection_is_unreachable() {
     let refused = acquire(free_address().unwrap()).await.unwrap_err();
     assert!(refused.is_unreachable(), "{refused:?}");
