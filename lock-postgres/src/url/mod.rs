@@ -2,7 +2,10 @@
 
 pub(crate) mod environment;
 
-use std::net::IpAddr;
+use std::{
+    net::IpAddr,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use lock_core::{
     Result,
@@ -13,6 +16,7 @@ use lock_sql::{
     Syntax,
 };
 use percent_encoding::percent_decode_str;
+use tracing::warn;
 
 pub(crate) const PORT: u16 = 5432;
 
@@ -86,8 +90,12 @@ pub(crate) fn syntax() -> Syntax {
     if has_authority { Syntax { spellings: &[TlsSpelling::OWN, LIBPQ], ..SYNTAX } } else { SYNTAX }
 }
 
-/// Returns the servers of a URL. `servers` is the part before its path, which the options `host` and `port` override.
+/// Returns the servers of a URL. `servers` is the part before its path, which the option `host` overrides.
+///
+/// Unlike in libpq, the option `port` does not override a port in `servers`, because all releases must reach the same
+/// server. A process warns of that only once, because it parses its URL many times.
 pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>> {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
     let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
     let (mut hosts, mut ports) = (take("host"), take("port"));
     // The Python driver pg8000 gives the full path of the socket, so split the path into its folder and port.
@@ -95,6 +103,7 @@ pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>>
         let (folder, port) = socket.rsplit_once("/.s.PGSQL.").unwrap_or((&socket, "5432"));
         (hosts, ports) = (Some(folder.into()), Some(port.into()));
     }
+    let has_port_option = ports.is_some();
     let invalid =
         || url.invalid("each server must be host, host:port, [IPv6]:port or the folder of a socket");
     let mut list: Vec<_> = servers.split(',').map(server).collect::<Option<_>>().ok_or_else(invalid)?;
@@ -119,6 +128,12 @@ pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>>
         }
         if server.port == 0 {
             server.port = port;
+        } else if has_port_option && server.port != port && !HAS_WARNED.swap(true, Relaxed) {
+            warn!(
+                target: "polylock::url",
+                "the URL has a port after the host and another in the option `port`; polylock uses the first, whereas \
+                 psql uses the option, so remove one"
+            );
         }
     }
     Ok(list)
