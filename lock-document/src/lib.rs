@@ -70,6 +70,8 @@ mod expiring_map;
 mod format;
 mod held_tokens;
 mod options;
+#[cfg(test)]
+mod properties;
 mod protocol;
 mod renewals;
 mod snapshot;

@@ -35,6 +35,8 @@ mod connection;
 mod guarantees;
 mod keys;
 mod lease;
+#[cfg(test)]
+mod properties;
 mod queue;
 mod stored_claim;
 

@@ -35,6 +35,8 @@ mod lease;
 mod options;
 mod page;
 mod prefix;
+#[cfg(test)]
+mod properties;
 mod scratch;
 mod server_info;
 mod store;

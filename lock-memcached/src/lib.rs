@@ -32,6 +32,8 @@ mod connector;
 mod guarantees;
 mod key;
 mod options;
+#[cfg(test)]
+mod properties;
 mod scratch;
 mod server_info;
 mod stored_claim;

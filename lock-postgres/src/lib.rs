@@ -32,6 +32,8 @@ mod fence;
 mod guarantees;
 mod options;
 mod prepared;
+#[cfg(test)]
+mod properties;
 mod requests;
 mod schema;
 mod scratch;

@@ -37,6 +37,8 @@ mod connection;
 mod guarantees;
 mod keys;
 mod options;
+#[cfg(test)]
+mod properties;
 mod requests;
 mod scratch;
 mod scripts;

@@ -36,6 +36,8 @@ mod objects;
 mod options;
 mod pool;
 mod probe;
+#[cfg(test)]
+mod properties;
 mod scratch;
 mod store;
 mod syntax;

@@ -33,6 +33,8 @@ mod tls;
 mod connection;
 mod guarantees;
 mod keys;
+#[cfg(test)]
+mod properties;
 mod queue;
 mod stored_claim;
 

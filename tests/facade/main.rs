@@ -7,9 +7,12 @@ mod application;
 mod blocking;
 mod child;
 mod dependencies;
+mod durations;
 mod election;
 mod every_backend;
 mod exit;
+#[path = "../../lock-core/tests/support/generated/mod.rs"]
+mod generated;
 // The generated tables list every backend, so this module needs all of them.
 #[cfg(all(feature = "etcd", feature = "kubernetes"))]
 mod generated_docs;

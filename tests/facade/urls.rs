@@ -1,14 +1,51 @@
-//! However a URL is pasted or mistyped, its password appears in no error and in no displayed URL.
+//! No URL causes a panic. However a URL is pasted or mistyped, its password appears in no error and in no displayed URL.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
-use fastrand::Rng;
 use polylock::{
     Error, ErrorKind, Name, Options, Result,
     backend::{self, Login, Url, driver_for, drivers},
 };
+use proptest::{collection::vec, prelude::*, sample::select};
+
+use crate::generated::{Seeds, properties, texts::damaged};
+
+properties!(
+    no_url_causes_a_panic,
+    an_encoded_password_is_hidden_and_changes_nothing_else,
+    no_mistake_reveals_a_password
+);
 
 const SECRET: &str = "s3cr3t";
+
+/// The places where a URL can have a password, which `$` stands for. polylock refuses the last few forms.
+const LOGINS: &[&str] = &[
+    "redis://:$@host",
+    "redis://me:$@host:1/2?prefix=a&ttl=5s",
+    "redis://host/0?password=$&prefix=a",
+    "unix://me:$@/run/redis.sock?db=1",
+    "redis-sentinel://me:$@a,b:2/primary/1",
+    "redis-sentinel://a/primary?sentinel_password=$",
+    "redis-cluster://:$@a,b",
+    "redis-quorum://:$@a,b,c",
+    "etcd://me:$@a,[::1]:2/app",
+    "zookeeper://me:$@a,b/app",
+    "postgres://me:$@a:1,b:2/app?sslmode=require",
+    "postgres://me:$@/app?host=/run",
+    "postgres://me:$@host/app?options=-c%20a%3Db",
+    "postgres://host/app?user=me&password=$",
+    "mysql://me:$@host/app",
+    "mysql://host/app?user=me&password=$",
+    "s3://key:$@bucket/app?endpoint=http://127.0.0.1:1",
+    "s3://key:k@bucket?session_token=$&endpoint=http://127.0.0.1:1",
+    "mysql://me:$@tcp(host:1)/app?useSSL=true",
+    "jdbc:postgresql://host/app?user=me&password=$",
+    "sentinel://:$@a/0;sentinel://:$@b/0",
+    "https://me:$@a:1,https://b:1/app",
+    "memcached://me:$@host",
+    "mongodb://me:$@host/app",
+    "redis://me:$@host?other=1",
+];
 
 /// Returns all that polylock shows of a URL without connecting.
 fn shown(text: &str) -> String {
@@ -25,6 +62,29 @@ fn validate(text: &str) -> Result<()> {
     (driver.key)(&url, &Name::new("n")?).map(drop)
 }
 
+/// Describes the options that the backend reads from a URL. The description hides the password.
+fn options(text: &str) -> Result<String> {
+    use backend::{file, memcached, mysql, postgres, redis, s3, zookeeper};
+    let (driver, mut url) = (driver_for(text)?, Url::parse(text)?);
+    let common = url.take_core_options(Options::default())?;
+    let own: Box<dyn std::fmt::Debug> = match driver.name {
+        #[cfg(feature = "etcd")]
+        "etcd" => Box::new(backend::etcd::EtcdOptions::from_url(url)?),
+        "file" => Box::new(file::FileOptions::from_url(url)?),
+        #[cfg(feature = "kubernetes")]
+        "kubernetes" => Box::new(backend::kubernetes::KubernetesOptions::from_url(url)?),
+        "memcached" => Box::new(memcached::MemcachedOptions::from_url(url)?),
+        "mysql" => Box::new(mysql::MysqlOptions::from_url(url)?),
+        "postgres" => Box::new(postgres::PostgresOptions::from_url(url)?),
+        "redis" if url.scheme().ends_with("quorum") => Box::new(redis::QuorumOptions::from_url(url)?),
+        "redis" => Box::new(redis::RedisOptions::from_url(url)?),
+        "s3" => Box::new(s3::S3Options::from_url(url)?),
+        "zookeeper" => Box::new(zookeeper::ZookeeperOptions::from_url(url)?),
+        _ => Box::new(validate(text)?),
+    };
+    Ok(format!("{common:?} {own:?}"))
+}
+
 /// Returns what remains of a connection error that quotes every setting except the password.
 fn connection_error(text: &str) -> Result<Error> {
     let mut url = Url::parse(text)?;
@@ -35,50 +95,95 @@ fn connection_error(text: &str) -> Result<Error> {
     Ok(login.redact(Error::new(ErrorKind::Unavailable, quoted)))
 }
 
-/// Builds a URL in which a few separators are missing, doubled or wrong, or which was pasted twice.
-fn mistyped(scheme: &str, random: &mut Rng) -> String {
-    let mut pick = |choices: &'static str| random.choice(choices.split('|').collect::<Vec<_>>()).unwrap();
-    let password = pick("$|$==|$/$|$@$|$:$|1$|$,$|$?$").replace('$', SECRET);
-    let login = pick("|me@|me:$@|:$@").replace('$', SECRET);
-    let option = format!("{}={password}", pick("password|Password|PASSWORD|sentinel_password|password "));
-    let mut parts = vec![scheme, ":", "/", "/", &login, pick("db|db:6380|a:1,b:2,c:3|[::1]:1")];
-    parts.extend([
-        "/",
-        pick("|0|app"),
-        "?",
-        pick("|ttl=5s|label=a|prefix=a|user=me|ca=/a|password_file=/a|other=1"),
-    ]);
-    parts.extend(["&", if pick("with|with|without") == "with" { &option } else { "" }]);
-    // Make at most one mistake before the login, because a login that follows a valid address is a valid path.
-    let (places, copies) =
-        if random.usize(..10) == 0 { (vec![6, 8, 10], 2) } else { (vec![random.usize(..4), 6, 8, 10], 1) };
-    for _ in 0..random.usize(..4) {
-        let index = places[random.usize(..places.len())];
-        parts[index] =
-            ["", "", "?", "&", ",", ";", "/", "//", " ", "#", ":", "&amp;", "%26", "\n"][random.usize(..14)];
-    }
-    // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
-    let looks_like_login =
-        !login.contains(':') && matches!(parts[5..10], ["db", ":", "app", between, ""] if between != "?");
-    if looks_like_login && password.contains('@') {
-        parts[6] = "/";
-    }
-    parts.concat().repeat(copies)
+fn no_url_causes_a_panic(seeds: Seeds) {
+    let examples = drivers().iter().map(|driver| driver.example.into());
+    let urls = LOGINS.iter().map(|form| form.replace('$', "pw")).chain(examples).collect();
+    let words = &[
+        "password=",
+        ";pwd=",
+        "#insecure",
+        "[::1]",
+        "tcp(",
+        "://",
+        "&ttl=",
+        "s 1000ms",
+        "&port=",
+        "&host=",
+        "&tls=",
+    ];
+    seeds.check(3000, damaged(urls, words), |url| drop((shown(&url), options(&url))));
 }
 
-#[test]
-fn no_mistake_in_a_url_reveals_its_password() {
-    let (mut random, mut accepted, mut leaks) = (Rng::with_seed(1), 0, Vec::new());
-    let schemes = drivers().iter().flat_map(|driver| driver.schemes);
-    for scheme in schemes.chain(&["", "sentinel", "jdbc:postgresql", "pigeon"]) {
-        for _ in 0..300 {
-            let url = mistyped(scheme, &mut random);
-            accepted += usize::from(validate(&url).is_ok());
-            leaks.extend(Some(shown(&url)).filter(|shown| shown.contains(SECRET)).map(|shown| (url, shown)));
+fn an_encoded_password_is_hidden_and_changes_nothing_else(seeds: Seeds) {
+    let special =
+        "% / ? & @ : # = , ; + [ ] $ ! ( ) \\ é 1 12 %41 // password= #insecure".split(' ').chain([" "]);
+    let side = || vec(select(special.clone().collect::<Vec<_>>()), 0..3).prop_map(|parts| parts.concat());
+    seeds.check(2000, (select(LOGINS), side(), side()), |(form, before, after)| {
+        let password = format!("{before}{SECRET}{after}");
+        // Encode only what the manual asks for.
+        let encode = |text: String, c: char| text.replace(c, &format!("%{:02X}", c as u8));
+        let mut url = form.replace('$', &"%/?&@".chars().fold(password.clone(), encode));
+        if url.ends_with(' ') {
+            url.replace_range(url.len() - 1.., "%20");
         }
-    }
-    assert!(leaks.is_empty(), "{} leaks, such as {:#?}", leaks.len(), &leaks[..leaks.len().min(10)]);
-    assert!(accepted > 500, "only {accepted} URLs reached a backend");
+        let (shown, options) = (shown(&url), options(&url));
+        assert!(!format!("{shown} {options:?}").contains(SECRET), "{shown} {options:?}");
+        assert_eq!(options.as_ref().ok(), self::options(&form.replace('$', "x")).ok().as_ref());
+        if options.is_ok() {
+            let url = Url::parse(&url).unwrap();
+            let in_option =
+                ["password", "sentinel_password", "session_token"].iter().find_map(|key| url.option(key));
+            assert_eq!(
+                in_option.map(String::from).or_else(|| url.authority().unwrap().password),
+                Some(password)
+            );
+        }
+    });
+}
+
+/// Returns a URL in which a few separators are missing, doubled or wrong, or which was pasted twice.
+fn mistyped() -> impl Strategy<Value = String> {
+    let one_of = |choices: &'static str| select(choices.split('|').collect::<Vec<_>>());
+    let schemes = drivers().iter().flat_map(|driver| driver.schemes).copied();
+    let address = (
+        select(schemes.chain(["", "sentinel", "jdbc:postgresql", "pigeon"]).collect::<Vec<_>>()),
+        one_of("|me@|me:$@|:$@"),
+        one_of("db|db:6380|a:1,b:2,c:3|[::1]:1"),
+        one_of("|0|app"),
+    );
+    let query = (
+        one_of("|ttl=5s|label=a|prefix=a|user=me|ca=/a|password_file=/a|other=1"),
+        one_of("||password=|Password=|PASSWORD=|sentinel_password=|password ="),
+        one_of("$|$==|$/$|$@$|$:$|1$|$,$|$?$"),
+    );
+    let mistakes = (0..4_usize, vec((0..4_usize, one_of("||?|&|,|;|/|//| |#|:|&amp;|%26|\n")), 0..4));
+    (address, query, mistakes, prop::bool::weighted(0.1)).prop_map(
+        |((scheme, login, hosts, path), (first, key, password), (early, mistakes), is_doubled)| {
+            let second = if key.is_empty() { String::new() } else { format!("{key}{password}") };
+            let mut parts = [scheme, ":", "/", "/", login, hosts, "/", path, "?", first, "&", &second];
+            // Make at most one mistake before the login, because a login that follows a valid address is a valid path.
+            for (place, mistake) in mistakes {
+                parts[[if is_doubled { 6 } else { early }, 6, 8, 10][place]] = mistake;
+            }
+            // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
+            let looks_like_login = !login.contains(':')
+                && matches!(parts[5..10], ["db", ":", "app", between, ""] if between != "?");
+            if looks_like_login && password.contains('@') {
+                parts[6] = "/";
+            }
+            parts.concat().replace('$', SECRET).repeat(1 + usize::from(is_doubled))
+        },
+    )
+}
+
+fn no_mistake_reveals_a_password(seeds: Seeds) {
+    let accepted = Cell::new(0);
+    seeds.check(6000, mistyped(), |url| {
+        accepted.set(accepted.get() + usize::from(validate(&url).is_ok()));
+        let shown = shown(&url);
+        assert!(!shown.contains(SECRET), "{shown}");
+    });
+    assert!(accepted.get() > 400, "only {} URLs reached a backend", accepted.get());
 }
 
 #[test]

@@ -12,7 +12,7 @@ mod erased;
 mod error;
 mod etc;
 mod file_system;
-mod format;
+pub(crate) mod format;
 mod grantee;
 mod inspection;
 mod liveness;
