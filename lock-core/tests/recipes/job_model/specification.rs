@@ -241,7 +241,8 @@ impl Job {
     }
 
     /// Records the result of the run that began at `started`. A detached run is done "without a duration" until it
-    /// ends, and its "failure does not make the slot due again". After twenty newer runs, "the result is never recorded".
+    /// ends, and its "failure does not make the slot due again". After twenty newer runs, "the result is never
+    /// recorded".
     pub(super) fn record(&mut self, started: Time, outcome: Outcome, end: Option<Time>) {
         let Some(run) = self.history.runs.iter_mut().find(|run| run.started == started) else { return };
         (run.outcome, run.took) = (outcome, end.map(|end| end - started));

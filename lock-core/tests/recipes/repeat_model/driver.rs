@@ -32,7 +32,7 @@ pub(super) async fn play(story: &Story) -> (Timeline, Millis) {
     let operator = calendar.replica(&world).0;
     let shared = Shared { calendar, store: world.store, work: story.work.clone(), state: Mutex::default() };
     let mut driver =
-        Driver { shared: Arc::new(shared), operator, settings: story.settings, stops: Default::default() };
+        Driver { shared: Arc::new(shared), operator, settings: story.settings, places: Default::default() };
     // Events happen between whole seconds, so that none coincides with a scheduled time.
     sleep(secs(HOUR + 100) + millis(500)).await;
     driver.start(0);
@@ -49,7 +49,7 @@ struct Driver {
     shared: Arc<Shared>,
     operator: Lock,
     settings: Settings,
-    stops: [Option<Replica>; REPLICAS],
+    places: [Option<Replica>; REPLICAS],
 }
 
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Driver {
         match event {
             Event::Start(place) => self.start(place),
             Event::Stop(place) => drop(self.stop(place)),
-            Event::Crash(place) => self.stops[place].take().iter().for_each(|replica| shared.crash(replica)),
+            Event::Crash(place) => self.places[place].take().iter().for_each(|replica| shared.crash(replica)),
             Event::Downtime(seconds) => self.restart(seconds).await,
             Event::Edit(settings) => {
                 self.settings = settings;
@@ -123,7 +123,7 @@ impl Driver {
     }
 
     fn stop(&mut self, place: usize) -> Option<Replica> {
-        let replica = self.stops[place].take()?;
+        let replica = self.places[place].take()?;
         replica.stop.cancel();
         self.shared.end(&replica);
         Some(replica)
@@ -138,7 +138,7 @@ impl Driver {
             replicas.len() - 1
         };
         let replica = Replica { index, stop: CancellationToken::new(), crash: CancellationToken::new() };
-        self.stops[place] = Some(replica.clone());
+        self.places[place] = Some(replica.clone());
         let (backend, script) = Faulty::new(shared.store.clone());
         let (hooked, hooked_replica, mut is_busy) = (shared.clone(), replica.clone(), false);
         script.decide(move |kind| {

@@ -99,7 +99,8 @@ impl Timeline {
     }
 
     /// Checks that "if the server answers and a replica is alive, every scheduled time is run, or is skipped for a
-    /// reason that the manual names". Returns the reason why this replica has not been expected to start a run by `now`.
+    /// reason that the manual names". Returns the reason why this replica has not been expected to start a run by
+    /// `now`.
     pub(super) fn check_waiting(&self, replica: usize, now: Millis) -> Result<&'static str, &'static str> {
         let (settings, alive) = &self.replicas[replica];
         let time = settings.timetable.latest(now / SECOND) * SECOND;
@@ -138,6 +139,9 @@ impl Timeline {
             "retry delay"
         } else if settings.retry_after.is_none() && self.runs.iter().any(is_own) {
             "own attempt made"
+        } else if settings.retry_after.is_none() && earlier.is_some() && reset >= time.max(alive.start) {
+            // Deviation: a replica that had finished with this time before a reset does not take over a failed rerun.
+            "finished before a reset"
         } else if settings
             .catch_up
             .is_some_and(|limit| now > self.earliest_due(settings, earlier, time) + limit * SECOND)
