@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use lock_core::{
     __private::{Retries, with_retry_after},
     Error, ErrorKind, Result,
-    backend::{BackgroundThread, Moment, random_part, runtime_shut_down},
+    backend::{BackgroundThread, Moment, Mutex, random_part, runtime_shut_down},
 };
 use object_store::{
     Error as StoreError, GetOptions, ObjectMeta, ObjectStore, PutMode, PutOptions, PutPayload, PutResult,
@@ -48,6 +48,10 @@ const AFTER_THROTTLING: u32 = 4;
 /// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
+/// How long other throttled requests are not retried after one has used up its retries, unless a request succeeds.
+/// Their backlog would otherwise keep the store at its limit when it recovers.
+const WITHOUT_RETRIES: Duration = Duration::from_secs(2);
+
 /// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
 
@@ -62,6 +66,7 @@ pub(crate) struct Objects {
     thread: Arc<BackgroundThread>,
     requests: Arc<Semaphore>,
     is_failing: Arc<AtomicBool>,
+    no_retries_until: Arc<Mutex<Option<Moment>>>,
     is_retrying: bool,
     timeout: Option<Duration>,
 }
@@ -94,6 +99,7 @@ impl Objects {
             thread: BackgroundThread::shared()?,
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             is_failing: Arc::default(),
+            no_retries_until: Arc::default(),
             is_retrying: false,
             timeout: None,
         })
@@ -209,6 +215,7 @@ impl Objects {
             let mut cause = match self.run(action, request()).await? {
                 Ok(answer) => {
                     self.is_failing.store(false, Relaxed);
+                    *self.no_retries_until.lock() = None;
                     self.context.logins.accepted(&self.context.place);
                     return Ok(answer);
                 }
@@ -239,7 +246,10 @@ impl Objects {
                 Some(pause) if !is_throttled || Self::may_pause(pause, sent) => {
                     tokio::time::sleep(pause).await
                 }
-                _ if is_throttled => return Err(with_retry_after(error, THROTTLED_PAUSE)),
+                _ if is_throttled => {
+                    *self.no_retries_until.lock() = Some(Moment::now() + WITHOUT_RETRIES);
+                    return Err(with_retry_after(error, THROTTLED_PAUSE));
+                }
                 _ => return Err(error),
             }
             repeated += 1;
@@ -264,7 +274,8 @@ impl Objects {
             AFTER_FAILURE
         } else if is_throttled {
             // A throttled request had no effect, so even a write to a lock is safe to retry.
-            AFTER_THROTTLING
+            let is_lasting = self.no_retries_until.lock().is_some_and(|until| Moment::now() < until);
+            if is_lasting { 0 } else { AFTER_THROTTLING }
         } else {
             // MinIO silently closes the connection after a conflict. An application's own HTTP client still sends its
             // next request on that connection, so retry immediately where that is safe.

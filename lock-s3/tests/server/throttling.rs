@@ -15,7 +15,6 @@ use lock_core::{
     backend::Backend,
     recipes::{Once, Slot},
 };
-use tokio::task::JoinSet;
 
 use crate::support::{LONG, assert_says, claim, connect, probed, refusal, relay, stub};
 
@@ -48,9 +47,9 @@ async fn lasting_throttling_makes_a_waiter_pause() {
     assert!(retry_after(&error).is_some());
 }
 
-/// A release that read the lock would be throttled too, and repeated for a whole lease.
+/// Only the first try repeats its read, and none needs a release, which would be repeated for a whole lease.
 #[tokio::test]
-async fn failed_tries_and_short_waits_send_no_releases_to_a_throttling_store() {
+async fn failed_tries_and_short_waits_do_not_flood_a_throttling_store() {
     const TRIES: usize = 60;
     let requests = Arc::new(AtomicUsize::new(0));
     let counted = requests.clone();
@@ -62,21 +61,17 @@ async fn failed_tries_and_short_waits_send_no_releases_to_a_throttling_store() {
     });
     let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
     let locks = Locks::with_options(connect(&url).await.unwrap(), options).unwrap();
-    let ask = |number: usize| {
+    for number in 0..TRIES {
         let lock = locks.lock(number.to_string()).unwrap();
-        async move {
-            match number % 2 {
-                0 => lock.try_acquire().await,
-                _ => lock.acquire_within(Duration::from_millis(1)).await,
-            }
-        }
-    };
-    for answer in (0..TRIES).map(ask).collect::<JoinSet<_>>().join_all().await {
+        let answer = match number % 2 {
+            0 => lock.try_acquire().await,
+            _ => lock.acquire_within(Duration::from_nanos(1)).await,
+        };
         assert_says(&answer.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
     }
     until("the releases", || locks.statistics().releasing == 0).await;
-    // The backend repeats the first read of a claim four times.
-    assert_eq!((requests.load(SeqCst), locks.statistics().release.errors), (5 * TRIES, 0));
+    let requests = requests.load(SeqCst);
+    assert!(requests < 2 * TRIES && locks.statistics().release.errors == 0, "{requests} requests");
 }
 
 /// Under a rate limit, reads that are retried at two levels would leave no capacity for the writes.
