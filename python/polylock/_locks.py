@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import inspect
 import itertools
+import re
 import weakref
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeVar, cast
@@ -20,6 +21,13 @@ from ._reports import Event, History, Statistics, Status
 F = TypeVar("F", bound=Callable[..., Any])
 
 _numbers = itertools.count()
+
+# SQLAlchemy writes a space in an option as `+`, which polylock reads literally. Only `options` and paths get
+# their spaces back, because another prefix, for example, would move the locks.
+_MAY_HAVE_SPACES = re.compile(
+    r"[?&](options|host|passfile|password_file|socket|socketPath|unix_sock(et)?|serverSslCert"
+    r"|(ssl[-_]?)?(rootcert|ca|cert|key))=[^&@]*(?=&|$)"
+)
 
 closed: weakref.WeakSet[_native.Locks] = weakref.WeakSet()
 """The clients that have been closed, which the pytest plugin reopens for the next test."""
@@ -55,6 +63,7 @@ def connect(
     # `str` would replace the password by stars.
     if not isinstance(url, str) and hasattr(url, "render_as_string"):
         url = url.render_as_string(hide_password=False)
+        url = _MAY_HAVE_SPACES.sub(lambda option: option[0].replace("+", "%20"), url)
     if observer is None:
         return Locks(_native.Locks(url, ttl, grace, max_hold, label, None))
     if not callable(observer) or inspect.iscoroutinefunction(observer):

@@ -7,6 +7,7 @@ import inspect
 import logging
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
@@ -203,6 +204,15 @@ def test_a_url_of_sqlalchemy_keeps_its_password(postgres: Server, name: str) -> 
     locks = polylock.connect(sqlalchemy.make_url(postgres.url).set(drivername="postgresql+psycopg"))
     with locks.lock(name):
         assert postgres.holders(name) and PASSWORD not in repr(locks)
+
+
+def test_a_url_of_sqlalchemy_may_have_spaces(postgres: Server, name: str, tmp_path: Path) -> None:
+    password = tmp_path / "my secrets+1"
+    password.write_text(PASSWORD)
+    query = {"options": "-c search_path=app", "password_file": str(password), "label": "a b"}
+    url = sqlalchemy.make_url(postgres.url)._replace(password=None).update_query_dict(query)
+    with polylock.connect(url).lock(name):
+        assert polylock.connect(postgres.url).status(name).holders[0].label == "a+b"
 
 
 def test_methods_can_be_patched() -> None:
