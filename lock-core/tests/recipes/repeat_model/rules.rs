@@ -178,9 +178,10 @@ impl Timeline {
     /// Returns `true` if this run's slot is still current under its own schedule, and at most one change has followed.
     fn carries_over(&self, run: &Run, replica: usize, now: Millis) -> bool {
         let timetable = self.replicas[run.replica].0.timetable;
+        // A retry that the old catch-up limit has skipped stays skipped.
+        let is_unchanged = |it: &Settings| it.timetable == timetable && it.catch_up.is_none();
         let mut between = run.replica..self.first_with_schedule(replica);
-        now < next_time(timetable, run.scheduled)
-            && between.all(|it| self.replicas[it].0.timetable == timetable)
+        now < next_time(timetable, run.scheduled) && between.all(|it| is_unchanged(&self.replicas[it].0))
     }
 
     /// Returns the first of the consecutive replicas that share this one's timetable.
