@@ -61,8 +61,8 @@ pub(crate) fn suggests_other_product(number: u16) -> bool {
 pub(crate) fn hint(number: u16) -> &'static str {
     match number {
         1040 | 1203 | 1226 => {
-            "; allow this user more connections, or set a smaller `connections`. If a semi-synchronous replica is down, \
-             bring it back instead, because the commits that wait for it keep their sessions"
+            "; allow this user more connections, or set a smaller `connections`. If a semi-synchronous replica is \
+             down, bring it back instead, because the commits that wait for it keep their sessions"
         }
         1045 => "; check the user and the password, and whether the user needs a client certificate",
         1049 => "; create the database, or correct its name in the URL",

@@ -55,7 +55,8 @@ pub(crate) fn hint(code: &str) -> &'static str {
         "3D000" => "; create the database, or correct its name in the URL",
         "53300" => {
             "; set a smaller `connections`, or allow more connections (`max_connections` needs a restart). If a \
-             synchronous standby is down, bring it back instead, because the commits that wait for it keep their sessions"
+             synchronous standby is down, bring it back instead, because the commits that wait for it keep their \
+             sessions"
         }
         "42703" | "42804" | "42809" | "23502" => {
             "; the schema was not created by polylock: choose another `schema` in the URL of every client"

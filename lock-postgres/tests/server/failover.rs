@@ -76,7 +76,8 @@ async fn a_synchronous_standby_has_every_lock() {
 async fn a_connection_limit_bounds_the_sessions_that_wait_for_the_standby() {
     let [primary, standby] = pair().await;
     drop(backend(&primary, "polylock").await);
-    let role = "CREATE ROLE limited LOGIN PASSWORD 'secret' CONNECTION LIMIT 8 IN ROLE pg_read_all_data, pg_write_all_data";
+    let role = "CREATE ROLE limited LOGIN PASSWORD 'secret' CONNECTION LIMIT 8 \
+        IN ROLE pg_read_all_data, pg_write_all_data";
     primary.sql(role).unwrap();
     make_synchronous(&primary).await;
     let backend = PostgresBackend::connect(options(&primary, "limited", "polylock")).await.unwrap();

@@ -13,7 +13,8 @@ use self::scheme::{Scheme, Topology};
 pub(crate) const DATABASE_KEYS: &[&str] = &["db", "virtual_host"];
 
 /// The advice for a cluster's URL that selects another database. Valkey 9 has such databases, but Redis does not.
-pub(crate) const ONLY_DATABASE_0: &str = "in a cluster, polylock uses only the database 0; to keep these locks apart from others, set the option `prefix`";
+pub(crate) const ONLY_DATABASE_0: &str = "in a cluster, polylock uses only the database 0; to keep these locks \
+     apart from others, set the option `prefix`";
 
 /// Options for pools, retries and text encodings. Ignoring them is safe, because they do not affect security.
 const IGNORED: &[&str] = &[

@@ -122,7 +122,7 @@ impl Session {
 
     /// Deletes any node that a refused claim may have created, and returns the error for the caller.
     ///
-    /// A caller may assume that a fresh claim which is refused has left nothing on the server. If the deletion fails for
+    /// A caller may assume that a refused fresh claim has left nothing on the server. If the deletion fails for
     /// such a claim, this method therefore reports an unknown outcome instead.
     async fn withdraw(&self, entry: &Arc<QueueEntry>, claim: &Claim, refusal: Error) -> Error {
         match self.release(entry, claim).await {

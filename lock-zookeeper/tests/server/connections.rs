@@ -167,7 +167,7 @@ async fn a_few_holders_keep_their_watches_through_a_closed_connection() {
     let claims = claims_with_long_paths(20);
     join_all(claims.iter().map(|claim| held(&backend, claim))).await;
     renew_all(&backend, &claims).await;
-    // The driver gets only a second to reconnect, so an interruption that a busy machine has made longer does not count.
+    // The driver gets only a second to reconnect, so a longer interruption on a busy machine does not count.
     let short_interruption = async {
         loop {
             let began = Instant::now();
