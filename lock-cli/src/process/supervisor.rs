@@ -74,18 +74,21 @@ pub(crate) fn start(
 }
 
 /// Runs the supervisor, whose arguments are `__supervisor ACCESS`.
+///
+/// Outside Linux, a running polylock starts its supervisors from the binary that has replaced its own. Releases up to
+/// 0.1.9 pass another word than ACCESS, followed by COMMAND.
 pub(super) fn supervise(mut args: impl Iterator<Item = OsString>) -> u8 {
-    let Some(access) = args.next().as_deref().and_then(Access::parse) else { return exit::USAGE };
+    let access = args.next().as_deref().and_then(Access::parse);
     let supervise = async {
-        if access == Access::Denied {
+        if access == Some(Access::Denied) {
             setsid()?;
         }
         let stream = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let (first, stdin) = link::receive_first(&stream)?;
-        let command = link::receive_command(&stream)?;
+        let command = if access.is_some() { link::receive_command(&stream)? } else { args.collect() };
         let mut link = Link::new(stream)?;
         let Some(deadline) = wait_for_the_lock(&mut link, first).await else { return Ok(()) };
-        match Supervisor::start(deadline, stdin, access, &command) {
+        match Supervisor::start(deadline, stdin, access.unwrap_or_default(), &command) {
             Ok(supervisor) => {
                 supervisor.watch(&mut link).await;
                 link.send(Event::Done);

@@ -119,6 +119,33 @@ fn invalid_arguments_are_usage_errors_that_name_the_cause() {
     }
 }
 
+/// Outside Linux, a running release starts its supervisors from the binary that has replaced its own.
+#[test]
+fn the_supervisor_accepts_the_command_as_arguments() {
+    use std::{
+        io::IoSlice,
+        mem::MaybeUninit,
+        os::fd::{AsFd, OwnedFd},
+    };
+
+    use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+
+    for foreground in ["", "foreground"] {
+        let (dir, (ours, theirs)) = (TestDir::new(), std::os::unix::net::UnixStream::pair().unwrap());
+        let input = std::fs::File::open("/dev/null").unwrap();
+        let (input, mut space) =
+            ([input.as_fd()], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&input));
+        let distant_deadline = [0x10; 16];
+        sendmsg(&ours, &[IoSlice::new(&distant_deadline)], &mut control, SendFlags::empty()).unwrap();
+        let mut supervisor = polylock();
+        supervisor.args(["__supervisor", foreground, "sh", "-c", "echo ran > out"]).current_dir(dir.path(""));
+        assert_eq!(Process::at(supervisor.stdin(OwnedFd::from(theirs))).code(), Some(0));
+        assert_eq!(dir.read("out"), "ran\n");
+    }
+}
+
 /// `pkill -9 -f SCRIPT` must spare the supervisor, which then stops the script's children.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
