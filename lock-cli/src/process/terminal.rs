@@ -213,7 +213,10 @@ impl Terminal {
     /// Takes the terminal back, and passes on the signal that our group has missed. If the run `repeats`, that signal
     /// ends the repetition even if COMMAND has taken long to exit.
     pub(crate) fn close(&mut self, repeats: bool) {
-        self.take_back();
+        // A pager may have asked too recently to be served. For a caller, see `REQUEST_DELAY`.
+        if self.is_lent && self.give(system::own_group()) && !has_caller() {
+            let _ = kill_current_process_group(Signal::CONT);
+        }
         let missed = self.interruption.or_else(|| self.typed.last().filter(|_| repeats));
         let marker = missed.or_else(|| self.typed.recent()).map(|_| witness::WAS_TYPED);
         for signal in missed.into_iter().chain(marker) {

@@ -48,6 +48,8 @@ situations! {
         => "answered" | "answered";
     a_pager_asks: "LOCK n sh work >&2 | sh later ask", answers
         => "answered" | "answered";
+    a_pager_asks_as_the_command_ends: "LOCK n sh brief | sh later ask", answers
+        => "answered" | "answered";
     a_launcher_exits_first: "sh -c 'LOCK n sh work < /dev/tty & sh later /dev/null'", uses_the_shell
         => "the shell answers" | "the shell answers";
     one_of_two_commands_is_paused: "sh -c 'LOCK n sh work & LOCK m sh later pause; wait' > log", resumes
@@ -93,9 +95,10 @@ fn a_job_of_a_crontab_has_no_terminal() {
     assert_eq!(exit(&shell, 1), "exit 130");
 }
 
-const SCRIPTS: [(&str, &str); 7] = [
+const SCRIPTS: [(&str, &str); 8] = [
     ("script", "\"$@\"; exit 9"),
     ("work", "echo $$ > worker; while [ -e worker ]; do sleep 0.05; done"),
+    ("brief", "stty echo; echo $$ > worker; until [ -s asker ]; do sleep 0.01; done; sleep 0.02"),
     ("catch", "trap \"exit $1\" INT; sh work & wait"),
     ("ask", "echo $$ > asker; read word < /dev/tty && echo $word > answer"),
     ("later", "until [ -s worker ]; do sleep 0.05; done; sh $1"),
