@@ -48,7 +48,8 @@ situations! {
         => "answered" | "answered";
     a_pager_asks: "LOCK n sh work >&2 | sh later ask", answers
         => "answered" | "answered";
-    a_pager_asks_as_the_command_ends: "LOCK n sh brief | sh later ask", answers
+    // `cat` keeps the job running, because a busy bash can see polylock exit before it sees the pager continue.
+    a_pager_asks_as_the_command_ends: "LOCK n sh brief | sh later ask | (trap '' TTIN; cat)", answers
         => "answered" | "answered";
     a_launcher_exits_first: "sh -c 'LOCK n sh work < /dev/tty & sh later /dev/null'", uses_the_shell
         => "the shell answers" | "the shell answers";
