@@ -13,6 +13,7 @@
 //!
 //! Outside Linux, orphans cannot be adopted and there is no parent-death signal. See [`system`].
 
+mod access;
 mod account;
 mod environment;
 mod file_limit;

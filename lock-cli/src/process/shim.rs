@@ -10,7 +10,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 
-use super::{file_limit, other_user, system, terminal::Access};
+use super::{access::Access, file_limit, other_user, system};
 use crate::output::{exit, log};
 
 pub(super) const ARGUMENT: &str = "__shim";

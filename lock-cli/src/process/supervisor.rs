@@ -23,11 +23,11 @@ use rustix::{
 };
 
 use super::{
+    access::Access,
     link::{self, Deadline, Event, Link, Order},
     shim,
     signals::{EndRequest, Signals},
     system,
-    terminal::Access,
     tree::{Change, Tree},
     witness,
 };

@@ -21,7 +21,6 @@
 //! those that stop or kill COMMAND itself. `tests/cli/terminal/situations.rs` compares the result with flock(1).
 
 use std::{
-    ffi::OsStr,
     fs::File,
     future,
     io::{self, IsTerminal},
@@ -39,6 +38,7 @@ use rustix::{
 };
 
 use super::{
+    access::Access,
     launch::{Process, Streams},
     signals::{EndRequest, Signals, is_ignored},
     system, witness,
@@ -51,33 +51,6 @@ const REQUEST_DELAY: Duration = Duration::from_millis(100);
 
 /// Whether TTIN and TTOU have lost their default action, which also affects the later runs of `--repeat`.
 static CATCHES_REQUESTS: AtomicBool = AtomicBool::new(false);
-
-/// How COMMAND is related to polylock's terminal.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Access {
-    /// There is no terminal.
-    #[default]
-    Absent,
-    /// COMMAND can use the terminal. It starts stopped, until [`Terminal::started`] continues it.
-    Shared,
-    /// COMMAND runs in another session, so that it can neither wait for the terminal nor type into it.
-    Denied,
-}
-
-impl Access {
-    /// Returns the argument that stands for this access in the command lines of our helper processes.
-    pub(super) fn argument(self) -> &'static str {
-        match self {
-            Self::Absent => "plain",
-            Self::Shared => "terminal",
-            Self::Denied => "detached",
-        }
-    }
-
-    pub(super) fn parse(argument: &OsStr) -> Option<Self> {
-        [Self::Absent, Self::Shared, Self::Denied].into_iter().find(|access| argument == access.argument())
-    }
-}
 
 /// The controlling terminal, during one run of COMMAND.
 #[derive(Debug, Default)]
