@@ -17,7 +17,8 @@ use tokio::{task::JoinSet, time::timeout};
 use zookeeper_client::{Acls, CreateMode};
 
 use crate::support::{
-    Ensemble, TIMEOUT, Tap, busy, held, held_eventually, log, long_claim, options, until_children,
+    Ensemble, SET_WATCHES, TIMEOUT, Tap, busy, held, held_eventually, log, long_claim, options,
+    until_children,
 };
 
 /// The release is given up before any answer arrives, and is not repeated.
@@ -110,9 +111,6 @@ async fn a_long_path_is_created_at_a_distance() {
     ZookeeperBackend::connect(options).await.unwrap();
 }
 
-/// The opcode of the request that sends a session's watches after a reconnect.
-const SET_WATCHES: i32 = 101;
-
 /// Returns claims whose paths have about 800 bytes each, because a slash is escaped to three bytes.
 fn claims_with_long_paths(count: usize) -> Vec<Claim> {
     (0..count).map(|number| long_claim(&format!("{number}{}", "/".repeat(250))).queued(true)).collect()
@@ -159,7 +157,7 @@ async fn many_holders_and_waiters_survive_a_closed_connection_to_the_only_addres
 
 /// A new connection would have no watches, so that every renewal would have to read its node.
 #[tokio::test]
-async fn a_few_holders_keep_their_watches_through_a_closed_connection() {
+async fn a_few_holders_keep_their_watches_through_a_closed_connection_and_a_slow_write() {
     const GET_DATA: i32 = 4;
     let server = Ensemble::start(1);
     let tap = Tap::on(server.servers().remove(0)).await;
@@ -171,9 +169,12 @@ async fn a_few_holders_keep_their_watches_through_a_closed_connection() {
     let short_interruption = async {
         loop {
             let began = Instant::now();
+            tap.delay_next_request(Duration::from_millis(1500));
             interrupt(&tap).await;
+            until("a heartbeat is sent", || tap.counted().1.keys().any(|kind| *kind != SET_WATCHES)).await;
+            let is_short = began.elapsed() < Duration::from_secs(1);
             renew_all(&backend, &claims).await;
-            if began.elapsed() < Duration::from_secs(1) {
+            if is_short {
                 return;
             }
         }

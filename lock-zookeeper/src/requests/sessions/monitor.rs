@@ -96,7 +96,7 @@ impl SessionMonitor {
         tokio::select! {
             biased;
             _ = heartbeat.acknowledged() => false,
-            _ = timeout(MAX_DRIVER_RECONNECT, self.states.changed()) => true,
+            _ = self.states.changed() => true,
         }
     }
 

@@ -22,7 +22,7 @@ use lock_zookeeper::{ZookeeperBackend, ZookeeperOptions};
 use tracing::{dispatcher, subscriber::DefaultGuard};
 use zookeeper_client::Client;
 
-pub(crate) use tap::Tap;
+pub(crate) use tap::{SET_WATCHES, Tap};
 
 /// The `tickTime` of the test servers, which is short enough for a session timeout of half a second.
 pub(crate) const TICK: Duration = ZooKeeper::TICK;

@@ -1,6 +1,8 @@
 use std::{
     collections::BTreeMap,
+    mem,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use lock_conformance::relay::Relay;
@@ -8,6 +10,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::tcp::{OwnedReadHalf, OwnedWriteHalf},
     sync::Notify,
+    time::sleep,
 };
 
 /// A relay to a server that counts the requests of its clients by type.
@@ -15,32 +18,42 @@ pub(crate) struct Tap {
     pub(crate) relay: Relay,
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
     closing: Arc<Notify>,
+    delay: Arc<Mutex<Duration>>,
 }
 
 /// The opcode of a ping, which only keeps the connection alive.
 const PING: i32 = 11;
+
+/// The opcode with which the driver restores its watches when it resumes a session.
+pub(crate) const SET_WATCHES: i32 = 101;
 
 impl Tap {
     /// Starts a relay to `server`, which runs until the test's runtime shuts down.
     pub(crate) async fn on(server: String) -> Self {
         let requests = Arc::<Mutex<BTreeMap<i32, usize>>>::default();
         let closing = Arc::new(Notify::new());
-        let shared = (requests.clone(), closing.clone());
+        let delay = Arc::<Mutex<Duration>>::default();
+        let shared = (requests.clone(), closing.clone(), delay.clone());
         let relay = Relay::through(server, move |client, server| {
-            let (requests, closing) = shared.clone();
+            let (requests, closing, delay) = shared.clone();
             async move {
                 tokio::select! {
-                    ended = count(client, server, requests) => ended,
+                    ended = count(client, server, requests, delay) => ended,
                     () = closing.notified() => Ok(()),
                 }
             }
         });
-        Self { relay: relay.await, requests, closing }
+        Self { relay: relay.await, requests, closing, delay }
     }
 
     /// Closes the open connections, as a proxy does when it reloads its configuration.
     pub(crate) fn close_connections(&self) {
         self.closing.notify_waiters();
+    }
+
+    /// Holds back the next request of the application, as a server with a slow disk would.
+    pub(crate) fn delay_next_request(&self, delay: Duration) {
+        *self.delay.lock().unwrap() = delay;
     }
 
     /// Sets all counts to zero.
@@ -61,15 +74,22 @@ async fn count(
     mut client: OwnedReadHalf,
     mut server: OwnedWriteHalf,
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
+    delay: Arc<Mutex<Duration>>,
 ) -> std::io::Result<()> {
     let mut is_first = true;
     loop {
         let length = client.read_u32().await?;
         let mut frame = vec![0; length.try_into().unwrap()];
         client.read_exact(&mut frame).await?;
-        if !std::mem::take(&mut is_first) {
+        if !mem::take(&mut is_first) {
             let request = i32::from_be_bytes(frame[4..8].try_into().unwrap());
             *requests.lock().unwrap().entry(request).or_default() += 1;
+            if ![PING, SET_WATCHES].contains(&request) {
+                let delay = mem::take(&mut *delay.lock().unwrap());
+                if !delay.is_zero() {
+                    sleep(delay).await;
+                }
+            }
         }
         server.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await?;
     }
