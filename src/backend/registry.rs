@@ -196,6 +196,13 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_with_a_database_is_not_suggested() {
+        for address in ["a:6379,b:6379?db=1", "a:6379,b:6379?virtual_host=1"] {
+            assert!(!text(address).contains("redis-cluster://a"), "{}", text(address));
+        }
+    }
+
+    #[test]
     fn what_may_be_a_password_is_not_taken_for_an_address() {
         for url in ["me:1234/s3cr3t@db", "me:s3cr3t", "s3cr3t"] {
             let text = text(url);

@@ -41,6 +41,8 @@ fn with_scheme(text: &str) -> Option<String> {
         (11211, ..) => ("memcached", ""),
         (26379, _, has_path) => ("redis-sentinel", if has_path { "" } else { "/mymaster" }),
         (_, true, true) => ("zookeeper", ""),
+        // polylock supports no databases in a cluster.
+        (_, true, false) if rest.contains("db=") || rest.contains("virtual_host=") => return None,
         (_, true, false) => ("redis-cluster", ""),
         (_, false, _) => ("redis", ""),
     };
