@@ -12,7 +12,7 @@ use lock_core::__private::{is_worth_retrying, retry_after};
 use polylock::{ErrorKind, backend::Driver, recipes::Outcome};
 use tracing::Level;
 
-use crate::output::{advice::Advice, log, screen, stderr};
+use crate::output::{advice::Advice, log, screen, secrets::mask_misplaced, stderr};
 
 pub(crate) const USAGE: u8 = 64;
 pub(crate) const UNAVAILABLE: u8 = 69;
@@ -237,6 +237,7 @@ pub(crate) fn inform(text: &str) {
 ///
 /// Parts of the message come from servers or are names of files, so control characters are escaped.
 fn print(level: Level, name: Option<&str>, text: &str) {
+    let text = &mask_misplaced(text);
     match level {
         _ if !log::is_json() => stderr::write(format!("polylock: {}\n", stderr::escape(text))),
         Level::ERROR => tracing::error!(target: log::MESSAGES, name, "{text}"),

@@ -9,10 +9,20 @@ use polylock::backend::{Url, feature_of};
 static MISPLACED: OnceLock<Vec<(String, String)>> = OnceLock::new();
 
 /// Returns the text without its password if it is the URL of a backend that has one, and otherwise `None`.
-pub(crate) fn masked_url(text: &str) -> Option<String> {
-    let url = text.contains("://").then(|| Url::parse(text).ok())??;
-    let has_logins = feature_of(url.scheme()).is_some_and(|feature| feature != "file");
-    Some(url.masked().to_string()).filter(|masked| has_logins && masked.contains("***"))
+fn masked_url(text: &str) -> Option<String> {
+    let (host, url) = (text.split_once("://")?.1.split(['/', '?']).next()?, Url::parse(text).ok()?);
+    // Web addresses and S3 paths are common names, and their paths and queries often look as if they had a password.
+    let may_have_one = match url.scheme() {
+        "http" | "https" => host.contains('@'),
+        "s3" => host.contains(':'),
+        scheme => feature_of(scheme).is_some_and(|feature| feature != "file"),
+    };
+    Some(url.masked().to_string()).filter(|masked| may_have_one && masked.contains("***"))
+}
+
+/// Returns a name as people should see it, which is without the password if it is the URL of a backend.
+pub(crate) fn shown_name(name: &str) -> String {
+    masked_url(name).unwrap_or_else(|| name.into())
 }
 
 /// Makes [`mask_misplaced`] hide the passwords in these arguments. Returns `true` if there are any.

@@ -48,7 +48,7 @@ enum Message {
 }
 
 /// Escapes control characters, so that text from a server can neither control the terminal nor imitate our messages.
-/// All text for people passes through here, so this also masks a misplaced URL.
+/// This also masks the password of a misplaced URL.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in secrets::mask_misplaced(text).chars() {

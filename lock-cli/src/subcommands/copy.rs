@@ -11,7 +11,10 @@ use crate::{
         connection::{connect, wait_for},
         location::{Location, Source},
     },
-    output::exit::{self, Failure},
+    output::{
+        exit::{self, Failure},
+        secrets::shown_name,
+    },
     subcommands::manage::say,
 };
 
@@ -79,14 +82,17 @@ async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Fai
             exit::complain(&format!(
                 "{:?} is not copied, because it is busy; stop its clients, or wait longer with --wait. \
                  It is also busy if --from and --to are two URLs of the same server",
-                name.as_str()
+                shown_name(name.as_str())
             ));
             code = code.max(exit::NO);
             continue;
         };
         largest = largest.max(source_token);
         not_raised += usize::from(target_token <= source_token);
-        say(name.as_str(), &format!("{records} records; last token {source_token}, now {target_token}"))?;
+        say(
+            &shown_name(name.as_str()),
+            &format!("{records} records; last token {source_token}, now {target_token}"),
+        )?;
     }
     let backend = to.guarantees().backend;
     if not_raised > 0 {

@@ -22,7 +22,7 @@ use crate::{
     output::{
         exit::{self, Exit, Failure},
         screen,
-        secrets::masked_url,
+        secrets::shown_name,
         spinner,
         stderr::escape,
         stdout::{print, write_json},
@@ -167,7 +167,7 @@ fn describe_wrapped(out: &mut dyn Write, line: &Line) -> io::Result<()> {
 }
 
 fn describe(out: &mut dyn Write, line: &Line) -> io::Result<()> {
-    write!(out, "{}: ", escape(masked_url(&line.name).as_ref().unwrap_or(&line.name)))?;
+    write!(out, "{}: ", escape(&shown_name(&line.name)))?;
     match &*line.status.holders {
         [] if line.choices.is_empty() => writeln!(out, "free")?,
         [] => {

@@ -118,3 +118,33 @@ fn an_error_of_connecting_points_to_check() {
         }
     }
 }
+
+/// Returns a directory in which the lock `job` has this text as its history.
+async fn with_history(history: &str) -> TestDir {
+    use polylock::backend::{Attempt, Backend, Claim, Owner, RecordWrite, Url, file};
+
+    let dir = TestDir::new();
+    let options = file::FileOptions::from_url(Url::parse(&dir.url()).unwrap()).unwrap();
+    let backend = file::FileBackend::connect(options).await.unwrap();
+    let claim = Claim::new("job".parse().unwrap(), Owner::random().unwrap(), Duration::from_secs(3600));
+    let Ok(Attempt::Held(grant)) = backend.acquire(&claim).await else { panic!("the lock is busy") };
+    let version = polylock::state::RecordVersion::new(grant.token, 1);
+    backend.write_record(&claim, &RecordWrite::new("runs", history.as_bytes(), version)).await.unwrap();
+    dir
+}
+
+#[tokio::test]
+async fn control_characters_in_a_record_are_escaped_in_json() {
+    let dir = with_history("polylock-runs 1\ndone 1 a\u{9b}2J").await;
+    for action in ["jobs", "status"] {
+        let (_, json) = ask(&dir.url(), &[action, "job", "--json"]);
+        assert!(json.contains(r"a\u009b2J") && !json.contains('\u{9b}'), "{json}");
+    }
+}
+
+#[tokio::test]
+async fn a_stored_period_that_overflows_causes_no_panic() {
+    let dir = with_history("polylock-runs 1\nstate due\nnext 1000\nrule every 18446744073709551615s 1000ms\nrun 900 32 done 1 1 web 0").await;
+    let (code, said) = ask(&dir.url(), &["jobs", "job", "--json"]);
+    assert!(code == 0 && said.contains("1000ms"), "{said}");
+}

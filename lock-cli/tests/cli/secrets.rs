@@ -6,7 +6,10 @@ use lock_conformance::support::free_port;
 use polylock::{ErrorKind, backend::driver_for};
 use rustix::process::Pid;
 
-use crate::support::{Process, Redis, TestDir, pid_in, polylock, run_at, supervisor_of, text, until};
+use crate::{
+    jobs::ask,
+    support::{Process, Redis, TestDir, pid_in, polylock, run_at, supervisor_of, text, until},
+};
 
 const SECRET: &str = "s3cr3t";
 
@@ -101,6 +104,40 @@ fn a_url_in_the_wrong_place_is_repeated_without_its_password() {
         let errors = text(&output.stderr);
         assert_eq!(output.status.code(), Some(64), "{errors}");
         assert!(errors.contains("redis://…@127.0.0.1") && !errors.contains(SECRET), "{errors}");
+    }
+}
+
+#[test]
+fn a_url_in_place_of_a_name_is_masked_for_people_and_causes_a_warning() {
+    let (dir, url) = (TestDir::new(), format!("redis://:{SECRET}\"@127.0.0.1:1"));
+    let ask = |arguments: &[&str]| ask(&dir.url(), arguments);
+    assert_eq!(ask(&["run", &url, "--once", "v1", "--", "true"]).0, 0);
+    let options =
+        [["run", "n", "--schedule", &url, "--", "true"], ["run", &url, "--once", "v1", "--dry-run", "true"]];
+    let names = ["status", "jobs", "pause", "resume", "reset", "cron"].map(|action| [action, &url]);
+    for arguments in options.iter().map(|it| &it[..]).chain(names.iter().map(|it| &it[..])) {
+        let (_, said) = ask(arguments);
+        assert!(said.contains("--url") && !said.contains(SECRET), "{arguments:?}: {said}");
+    }
+    let target = TestDir::new();
+    for arguments in
+        [&["copy", "--from", &dir.url(), "--to", &target.url()][..], &["cron", "--log-format", "json", &url]]
+    {
+        let (_, said) = ask(arguments);
+        assert!(said.contains("redis://:***@") && !said.contains(SECRET), "{arguments:?}: {said}");
+    }
+    assert!(ask(&["jobs"]).1.contains("redis://:***@127.0.0.1:1"));
+    assert!(ask(&["jobs", "--json"]).1.contains(SECRET), "the name has changed");
+    for name in [
+        "redis://cache",
+        "postgres://me@db/app",
+        "sftp://me:pw@example.com",
+        "file:///a:b@c",
+        "https://example.com/posts?author=bob",
+        "https://example.com:8443/@bob",
+        "s3://bucket/03:00/bob@example.com",
+    ] {
+        assert_eq!(ask(&["status", name]), (0, format!("{name}: free\n")));
     }
 }
 

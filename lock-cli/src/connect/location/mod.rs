@@ -13,7 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lock_core::__private::{follow_url_file, persistent_directory};
+use lock_core::__private::{follow_url_file, password_start, persistent_directory};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use polylock::{
     Error, ErrorKind, Name, Options,
@@ -202,8 +202,9 @@ pub(crate) fn withheld() -> Option<&'static str> {
 /// A single word before the host is known to be a user name only for the SQL servers. For Redis, it is a password.
 fn has_secret(url: &str) -> bool {
     let Ok(parsed) = Url::parse(url) else { return true };
-    if parsed.scheme() == "file" && parsed.rest().starts_with("///") {
-        return false;
+    if parsed.scheme() == "file" {
+        // An `@` belongs to the path, so only a mistyped option can hold a password.
+        return password_start(url).is_some();
     }
     let is_sql = matches!(feature_of(parsed.scheme()), Some("postgres" | "mysql"));
     let login = parsed.rest().rsplit_once('@').map(|(login, _)| login);
@@ -270,6 +271,7 @@ mod tests {
             "mysql://app@h/a",
             "postgresql+psycopg://app@h/a",
             "file:///home/me@corp.example/locks",
+            "file://localhost/home/me@corp.example/locks",
         ] {
             assert!(!has_secret(open), "{open}");
         }
@@ -281,6 +283,7 @@ mod tests {
             "postgres://app:pw@h/a",
             "mysql://app@cloud:p/w@h/a",
             "postgres://app@h/a?password=pw",
+            "file:///locks?label=a;password=pw",
             "no url",
         ] {
             assert!(has_secret(secret), "{secret}");

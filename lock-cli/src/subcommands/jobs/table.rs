@@ -9,7 +9,7 @@ use std::{
 use polylock::recipes::{History, Next, Outcome, Run};
 
 use super::Job;
-use crate::output::{screen, secrets::masked_url, stderr::escape, table::Table, time::Zone};
+use crate::output::{screen, secrets::shown_name, stderr::escape, table::Table, time::Zone};
 
 /// Writes a line for each job.
 pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Result<()> {
@@ -18,15 +18,7 @@ pub(super) fn jobs(out: &mut dyn Write, jobs: &[Job], now: SystemTime) -> io::Re
             Some(run) => cells(run, now),
             None => ["not run yet", "-", "-", "-"].map(Into::into),
         };
-        vec![
-            masked_url(name.as_str()).unwrap_or_else(|| name.to_string()),
-            result,
-            when,
-            took,
-            on,
-            next(history, now),
-            schedule(history),
-        ]
+        vec![shown_name(name.as_str()), result, when, took, on, next(history, now), schedule(history)]
     });
     let table = table(&["JOB", "LAST RESULT", "WHEN", "TOOK", "ON", "NEXT", "SCHEDULE"], rows);
     // If the labels in the column "ON" are too long, keep their ends, which tell the pods of one deployment apart.

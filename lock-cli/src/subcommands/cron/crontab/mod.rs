@@ -263,8 +263,8 @@ impl<'a> Reader<'a> {
             // suffix.
             let first = format!("{}{}", self.cron.prefix, name::of_command(user, command));
             if name::may_show_a_secret(command) {
-                let warning = "the job's name shows a part of a variable's value, also in logs and metrics; choose a name \
-                               with a comment such as `# name: backup` above the line";
+                let warning = "the job's name may show a part of a variable's value, also in logs and metrics; choose a \
+                               name with a comment such as `# name: backup` above the line";
                 self.warnings.push((self.number, warning.into()));
             }
             if is_taken(&first) {

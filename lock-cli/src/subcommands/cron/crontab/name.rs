@@ -19,8 +19,8 @@ pub(super) fn may_show_a_secret(command: &str) -> bool {
     let Some(program) = program(command) else { return false };
     let before = &command[..program.as_ptr().addr() - command.as_ptr().addr()];
     let is_escaped = before.chars().nth_back(1) == Some('\\');
-    before.contains('=')
-        && (is_escaped || ["echo", "printf"].iter().any(|word| before.trim_end().ends_with(word)))
+    let is_echoed = ["echo", "printf"].iter().any(|word| before.trim_end().ends_with(word));
+    before.contains('=') && (is_escaped || is_echoed && before.contains(['(', '`']))
 }
 
 fn program(command: &str) -> Option<&str> {

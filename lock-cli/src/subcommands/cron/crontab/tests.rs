@@ -303,9 +303,13 @@ fn a_name_that_shows_a_secret_stays_and_gets_a_warning() {
         assert!(warning.contains("1: the job's name") && !warning.contains("s3cr3t"), "{line}: {warning}");
         assert_eq!(warnings("", &format!("# name: dump\n{line}")), "");
     }
-    for command in
-        ["P=$(cat /run/secrets/db) true", "P='a\\ b' true", r"cd /my\ files && true", "D=`date` true"]
-    {
+    for command in [
+        "P=$(cat /run/secrets/db) true",
+        "P='a\\ b' true",
+        r"cd /my\ files && true",
+        "D=`date` true",
+        "APP=echo true",
+    ] {
         assert_eq!(warnings("", &format!("@daily {command}")), "", "{command}");
     }
 }
