@@ -7,18 +7,23 @@ mod any_lock;
 mod basics;
 #[cfg(feature = "schedule")]
 mod coverage;
-#[cfg(feature = "schedule")]
-#[path = "../support/generated.rs"]
+mod elections;
+#[path = "../support/generated/mod.rs"]
 mod generated;
 #[cfg(feature = "schedule")]
 mod job_life;
 #[cfg(feature = "schedule")]
 mod job_model;
+#[cfg(feature = "schedule")]
+mod job_records;
 mod jobs;
 #[cfg(feature = "schedule")]
 mod loops;
 #[cfg(feature = "schedule")]
 mod repeat_model;
+#[cfg(feature = "schedule")]
+mod schedules;
+mod sets;
 #[path = "../support/mod.rs"]
 mod support;
 #[cfg(feature = "schedule")]

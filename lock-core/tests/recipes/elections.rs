@@ -1,0 +1,154 @@
+//! Tests what the followers of an election see.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use async_trait::async_trait;
+use lock_core::{
+    Ended, ErrorKind, Locks, Loss, Name, Result,
+    backend::{Attempt, Backend, Claim, RecordWrite, Release, Renewal, Written},
+    guarantees::Guarantees,
+    memory::Memory,
+    recipes::{Election, Leader},
+    state::Record,
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::support::{
+    TTL, World,
+    faulty::{Injection, RequestKind, Script},
+    millis, secs,
+};
+
+fn candidate(world: &World) -> (Election, Script) {
+    let (locks, script) = world.client();
+    (Election::new(locks.lock("x").unwrap()), script)
+}
+
+fn address(leader: Result<Option<Leader>>) -> Option<String> {
+    leader.unwrap().map(|leader| leader.address)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_address_of_a_former_leader_is_not_taken_for_that_of_the_next_holder() {
+    let world = World::new();
+    let ((election, _), locks) = (candidate(&world), world.client().0);
+    assert_eq!(election.campaign("one").await.unwrap().resign().await.unwrap(), Ended::Released);
+    let guard = locks.lock("x").unwrap().acquire().await.unwrap();
+    assert_eq!(election.leader().await.unwrap(), None);
+    let leadership = election.lead(guard, "two").await.unwrap();
+    let leader = election.leader().await.unwrap().unwrap();
+    assert_eq!((&*leader.address, leader.token), ("two", leadership.fencing_token()));
+
+    let other = locks.lock("y").unwrap().acquire().await.unwrap();
+    assert_eq!(election.lead(other, "three").await.unwrap_err().kind(), ErrorKind::InvalidInput);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_that_cannot_publish_its_address_does_not_lead() {
+    let world = World::new();
+    let (election, script) = candidate(&world);
+    script.next(RequestKind::Write, Injection::Deny);
+    assert_eq!(election.campaign("one").await.unwrap_err().kind(), ErrorKind::Denied);
+    sleep(millis(1)).await;
+    assert_eq!(world.store.lock_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_can_neither_move_the_address_nor_end_the_next_term() {
+    let world = World::new();
+    let [(first, _), (second, _)] = [(); 2].map(|()| candidate(&world));
+    let deposed = first.campaign("one").await.unwrap();
+    world.store.revoke(deposed.name());
+    let _leadership = second.campaign("two").await.unwrap();
+    assert_eq!(deposed.proclaim("moved").await.unwrap_err().kind(), ErrorKind::Lost);
+    sleep(2 * TTL).await;
+    assert_eq!(deposed.resign().await.unwrap(), Ended::Lost(Loss::Revoked));
+    assert_eq!(address(first.leader().await).unwrap(), "two");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_reports_each_change_once_and_at_once_even_if_only_the_term_is_new() {
+    let world = World::new();
+    let ((election, _), (follower, script)) = (candidate(&world), candidate(&world));
+    let (mut observer, mut leadership) = (follower.observe(), election.campaign("one").await.unwrap());
+    for _ in 0..2 {
+        assert_eq!(observer.next().await.unwrap().unwrap().token, leadership.fencing_token());
+        let reads = script.calls(RequestKind::Read);
+        assert!(timeout(TTL, observer.next()).await.is_err());
+        assert!(script.calls(RequestKind::Read) <= reads + 4, "the observer polls");
+        leadership.resign().await.unwrap();
+        leadership = election.campaign("one").await.unwrap();
+    }
+    observer.next().await.unwrap();
+    let (began, resign) = (Instant::now(), async { (sleep(secs(1)).await, leadership.resign().await) });
+    assert_eq!((address(tokio::join!(observer.next(), resign).0), began.elapsed()), (None, secs(1)));
+
+    script.always(RequestKind::Read, Injection::Deny);
+    assert_eq!(timeout(TTL, observer.next()).await.unwrap().unwrap_err().kind(), ErrorKind::Denied);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_notices_a_dead_leader_although_nobody_notifies_it() {
+    let world = World::new();
+    let ((election, script), (follower, _)) = (candidate(&world), candidate(&world));
+    let (mut observer, _leadership) = (follower.observe(), election.campaign("one").await.unwrap());
+    observer.next().await.unwrap().unwrap();
+    script.always(RequestKind::Renew, Injection::Refuse);
+    assert_eq!(timeout(TTL * 3 / 2, observer.next()).await.unwrap().unwrap(), None);
+}
+
+/// A server that sends no notifications about records, and loses all records once the flag is set.
+#[derive(Debug)]
+struct Forgetful(Memory, Arc<AtomicBool>);
+
+impl Forgetful {
+    fn key(&self, key: &str) -> String {
+        format!("{key}/{}", self.1.load(Relaxed))
+    }
+}
+
+#[async_trait]
+impl Backend for Forgetful {
+    fn guarantees(&self) -> Guarantees {
+        self.0.guarantees()
+    }
+
+    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
+        self.0.acquire(claim).await
+    }
+
+    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
+        self.0.renew(claim).await
+    }
+
+    async fn release(&self, claim: &Claim) -> Result<Release> {
+        self.0.release(claim).await
+    }
+
+    async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
+        self.0.read_record(name, &self.key(key)).await
+    }
+
+    async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
+        let mut write = write.clone();
+        write.key = self.key(&write.key).into();
+        self.0.write_record(claim, &write).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_restores_its_latest_address_within_a_ttl_and_a_polling_observer_sees_it() {
+    let (world, is_lost) = (World::new(), Arc::new(AtomicBool::new(false)));
+    let backend = Forgetful(world.store.clone(), is_lost.clone());
+    let locks = Locks::with_clock(backend, World::options(), Arc::new(world.clock.clone())).unwrap();
+    let election = Election::new(locks.lock("x").unwrap());
+    let (mut observer, leadership) = (election.observe(), election.campaign("one").await.unwrap());
+    leadership.proclaim("moved").await.unwrap();
+    leadership.proclaim(&"x".repeat(Record::MAX_LEN + 1)).await.unwrap_err();
+    is_lost.store(true, Relaxed);
+    assert_eq!(observer.next().await.unwrap(), None);
+    assert_eq!(address(timeout(TTL + secs(2), observer.next()).await.unwrap()).unwrap(), "moved");
+}
