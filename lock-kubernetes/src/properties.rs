@@ -18,7 +18,8 @@ fn leases_are_distinct_and_lead_back_to_their_locks(seeds: Seeds) {
         let lease = prefix.lease(name);
         assert!(lease.len() <= 253 && lease.split('.').all(is_label), "{lease}");
         assert_eq!(prefix.lock(&lease, Some(name.as_str())).as_ref(), Some(name));
-        assert!(prefix.lock(&lease, None).is_none_or(|decoded| decoded == *name));
+        let is_plain = lease == format!("{}{name}", prefix.as_str());
+        assert_eq!(prefix.lock(&lease, None).as_ref(), is_plain.then_some(name));
         Stored { lock: vec![lease], record: Vec::new() }
     });
 }

@@ -16,23 +16,26 @@ properties!(no_text_causes_a_panic, every_duration_of_the_api_works_or_is_refuse
 
 fn no_text_causes_a_panic(seeds: Seeds) {
     // Sums of these parts reach the longest duration exactly, or pass it by a nanosecond or a second.
-    let parts = [
-        "18446744073709551615s",
-        "18446744073709551614 s",
-        "1s",
-        "1000ms",
-        "999ms",
-        "0.001s",
-        "1ns",
-        "0M",
-        "1H",
+    let parts = vec![
+        ("18446744073709551615s", Duration::from_secs(u64::MAX)),
+        ("18446744073709551614 s", Duration::from_secs(u64::MAX - 1)),
+        ("1s", Duration::from_secs(1)),
+        ("1000ms", Duration::from_secs(1)),
+        ("999ms", Duration::from_millis(999)),
+        ("0.001s", Duration::from_millis(1)),
+        ("1ns", Duration::from_nanos(1)),
+        ("0M", Duration::ZERO),
+        ("1H", Duration::from_secs(3600)),
     ];
-    let sums =
-        (vec(select(parts.to_vec()), 1..5), select(&["", " "][..])).prop_map(|(parts, gap)| parts.join(gap));
+    let sums = (vec(select(parts), 1..5), select(&["", " "][..])).prop_map(|(parts, gap)| {
+        let (texts, lengths): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
+        (texts.join(gap), Some(lengths.into_iter().try_fold(Duration::ZERO, Duration::checked_add)))
+    });
     let mistyped =
         damaged(["1h 30m", "0.5", "1.5d", "weekly"].map(String::from).into(), &["ms", "s", "y", "M", "e9"]);
-    seeds.check(2000, prop_oneof![sums, mistyped], |text| {
-        assert!(parse_duration(&text).err().is_none_or(|error| error.kind() == ErrorKind::InvalidInput));
+    seeds.check(2000, prop_oneof![sums, mistyped.prop_map(|text| (text, None))], |(text, sum)| {
+        let parsed = parse_duration(&text).map_err(|error| assert_eq!(error.kind(), ErrorKind::InvalidInput));
+        assert!(sum.is_none_or(|sum| sum == parsed.ok()), "{parsed:?}");
     });
 }
 
@@ -44,11 +47,16 @@ fn every_duration_of_the_api_works_or_is_refused(seeds: Seeds) {
         .prop_map(|(seconds, nanos)| Duration::new(seconds, nanos));
     seeds.check(400, (0..USES, length), |(number, length)| {
         let runtime = Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-        // A wait that is still going on after a minute works too.
-        if let Ok(Err(error)) =
-            runtime.block_on(async { timeout(Duration::from_secs(60), pass(number, length)).await })
-        {
-            assert!(!matches!(error.kind(), ErrorKind::Internal | ErrorKind::ForeignData), "{error}");
+        let result = runtime.block_on(async { timeout(Duration::from_secs(60), pass(number, length)).await });
+        let kind = result.as_ref().ok().and_then(|result| result.as_ref().err()).map(Error::kind);
+        assert!(!matches!(kind, Some(ErrorKind::Internal | ErrorKind::ForeignData)), "{result:?}");
+        // An overflow would turn a long duration into a short one.
+        if length.as_secs() > 86_400 && kind != Some(ErrorKind::InvalidInput) {
+            match number {
+                5 | 10..=12 | 14 | 15 | 18 | 19 => assert!(result.is_err(), "the wait has ended: {result:?}"),
+                7 => assert!(kind.is_some(), "no lease is that long"),
+                _ => assert!(matches!(result, Ok(Ok(()))), "{result:?}"),
+            }
         }
     });
 }
@@ -79,11 +87,11 @@ async fn pass(number: u32, length: Duration) -> Result<()> {
         Ok::<_, Error>(())
     };
     match number {
-        0..=4 => drop((
-            busy.acquire_within(Duration::from_secs(20)).await,
-            guard.remaining(),
-            guard.release().await?,
-        )),
+        0..=4 => {
+            let second = busy.acquire_within(Duration::from_secs(20)).await?;
+            assert!(second.is_none() || guard.remaining().is_zero(), "the lock has two holders");
+            guard.release().await?;
+        }
         5 => drop(busy.acquire_within(length).await?),
         6 => free.run_within(length, async |_| Ok::<_, Error>(())).await?,
         7 => guard.ensure(length)?,

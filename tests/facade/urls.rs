@@ -18,7 +18,7 @@ properties!(
 
 const SECRET: &str = "s3cr3t";
 
-/// The places where a URL can have a password, which `$` stands for. polylock refuses the last few forms.
+/// The places where a URL can have a password, which `$` stands for. polylock accepts the first 19 forms.
 const LOGINS: &[&str] = &[
     "redis://:$@host",
     "redis://me:$@host:1/2?prefix=a&ttl=5s",
@@ -129,6 +129,9 @@ fn an_encoded_password_is_hidden_and_changes_nothing_else(seeds: Seeds) {
         let (shown, options) = (shown(&url), options(&url));
         assert!(!format!("{shown} {options:?}").contains(SECRET), "{shown} {options:?}");
         assert_eq!(options.as_ref().ok(), self::options(&form.replace('$', "x")).ok().as_ref());
+        let is_accepted =
+            LOGINS[..19].contains(&form) && (cfg!(feature = "etcd") || !form.starts_with("etcd"));
+        assert!(options.is_ok() || !is_accepted, "{options:?}");
         if options.is_ok() {
             let url = Url::parse(&url).unwrap();
             let in_option =
@@ -166,8 +169,7 @@ fn mistyped() -> impl Strategy<Value = String> {
                 parts[[if is_doubled { 6 } else { early }, 6, 8, 10][place]] = mistake;
             }
             // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
-            let looks_like_login = !login.contains(':')
-                && matches!(parts[5..10], ["db", ":", "app", between, ""] if between != "?");
+            let looks_like_login = !login.contains(':') && matches!(parts[5..10], ["db", ":", "app", _, ""]);
             if looks_like_login && password.contains('@') {
                 parts[6] = "/";
             }
