@@ -103,7 +103,8 @@ def _warn_of_near_misses(text: str, work: Callable[..., object]) -> None:
     for braces in _SINGLE_BRACES.finditer(text):
         if not _BRACES.fullmatch(braces[0]):
             is_unnamed = braces[1].strip()[:1] in ("", ":", "!")
-            if is_unnamed or any(word in _Parameters(work) for word in re.findall(r"\w+", braces[1])):
+            words = re.findall(r"[\w-]+", braces[1])  # a hash tag such as `{user-jobs}` is one word
+            if is_unnamed or any(word.isidentifier() and word in _Parameters(work) for word in words):
                 advice = "write only the name of a parameter between the braces"
                 _warn_once(
                     text, braces[1], f"is no placeholder, so it stays the same for all calls; {advice}"

@@ -200,3 +200,9 @@ def test_other_braces_are_silent(name: str, caplog: pytest.LogCaptureFixture) ->
     assert LOCKS.once(name, key="v1")(lambda user, width: user)(1, 2) == 1
     assert LOCKS.once("{no-signature}", key=name.replace("user", "-").replace("width", "-"))(int)() == 0
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize("work", [lambda user: user, lambda **arguments: arguments["user"]])
+def test_a_hash_tag_that_contains_the_name_of_a_parameter_is_silent(work: Callable, caplog) -> None:
+    assert LOCKS.once("{user-jobs}:welcome", key="v1")(work)(user=1) == 1
+    assert caplog.messages == []
