@@ -7,6 +7,7 @@ import sys
 
 from . import _signals
 from ._calls import is_exiting
+from ._errors import LockLost
 from ._owner import current_task
 from ._waiting import is_failure
 
@@ -32,9 +33,7 @@ class Interruptions:
         seen = {id(error), id(self._earlier_error)}
         while (cause := error.__context__) is not None and id(cause) not in seen:
             if isinstance(cause, asyncio.CancelledError):
-                # A timeout cancels its task too, and the count may have risen for another reason.
-                is_timeout = isinstance(error, TimeoutError)
-                if sys.version_info >= (3, 11) and self.is_cancelled and not is_timeout:
+                if sys.version_info >= (3, 11) and self.is_cancelled and not _may_be_own_cancellation(error):
                     return cause
             elif isinstance(cause, KeyboardInterrupt | SystemExit) and self._is_interruption(cause):
                 return cause
@@ -47,6 +46,14 @@ class Interruptions:
         if isinstance(error, SystemExit):
             return self.signals.has_caused(error) or is_exiting()
         return not is_failure(error)
+
+
+def _may_be_own_cancellation(error: BaseException) -> bool:
+    """Whether the error's source cancels its task itself, so that the count may have another reason."""
+    if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
+        return sys.version_info < (3, 13)
+    is_loss = isinstance(error, LockLost) and error.__cause__ is error.__context__
+    return is_loss or isinstance(error, TimeoutError)
 
 
 def cancellations() -> int:

@@ -93,6 +93,21 @@ async def time_out_after_a_group() -> None:
     await asyncio.wait_for(asyncio.Event().wait(), 0.01)
 
 
+async def fail_in_a_second_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(fail_in_a_group())
+        await asyncio.Event().wait()
+
+
+async def lose_a_lock_after_a_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    async with LOCKS.lock("inner", max_hold=0.1):
+        await asyncio.Event().wait()
+
+
 async def convert_the_cancellation_of_another_task() -> None:
     try:
         await await_a_cancelled_task()
@@ -105,6 +120,8 @@ async def convert_the_cancellation_of_another_task() -> None:
     [
         pytest.param([fail_in_a_group, await_a_cancelled_task], marks=counts_cancellations),
         pytest.param([time_out_after_a_group], marks=counts_cancellations),
+        pytest.param([fail_in_a_second_group], marks=counts_cancellations),
+        pytest.param([lose_a_lock_after_a_group], marks=counts_cancellations),
         [convert_the_cancellation_of_another_task],
     ],
 )
