@@ -21,7 +21,7 @@ class Guard(Exits):
     """Represents a lock that you hold. polylock renews it in the background until it is released or lost.
 
     You can use a guard in `with` or `async with`. The lock is released when the last open block of the guard
-    ends, and entering a released guard raises `LockLost`.
+    ends, and entering a released guard raises `LockLost`, unless it belongs to a job that is done.
 
     A forked child does not inherit its parent's locks. In the child, `held` is `False` and `release` does
     nothing.
@@ -90,7 +90,7 @@ class Guard(Exits):
 
     def _enter(self, statement: Statement) -> None:
         hold = self._hold
-        if not self._native.is_open and (hold.has_failed or not hold.is_job):
+        if self._native.is_spent:
             self.check()
         if not hold.owner.is_current and not hold.is_reader and self._is_reentered():
             if not hold.open_blocks():

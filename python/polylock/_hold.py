@@ -54,8 +54,6 @@ class Hold:
     """This reference is alive while a `Lock.release` that was passed to a helper may still run."""
     is_ending = False
     """Whether a lock's last block has ended, so that no new one may begin."""
-    has_failed = False
-    """Whether a job's block has ended with an exception or a loss."""
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
         self.server, self.part, self.is_reader = server, lock.part, lock.is_reader
@@ -199,9 +197,7 @@ class Hold:
             self._blocks.pop(block.statement, None)
         if self.guard is None or not self.guard.is_open:
             return None
-        if self.guard.attempt:
-            self.has_failed = error is not None or not self.guard.held
-        elif others := self._blocks_that_keep_the_lock():
+        if not self.guard.attempt and (others := self._blocks_that_keep_the_lock()):
             last = others[-1]
             self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
             self.is_in_block = last.statement.stays_with_owner

@@ -67,6 +67,7 @@ class Guard:
     attempt: int
     held: bool
     is_open: bool
+    is_spent: bool
     remaining: float
     def check(self) -> None: ...
     def share(self) -> Guard: ...

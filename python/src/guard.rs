@@ -1,4 +1,11 @@
-use std::{future::pending, ops::Deref, sync::Arc};
+use std::{
+    future::pending,
+    ops::Deref,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use polylock::{
     Ended, Loss, Name,
@@ -27,6 +34,8 @@ pub(crate) struct Guard {
     attempt: u32,
     /// `None` after the release.
     held: ProcessBound<Mutex<Option<Held>>>,
+    /// This is kept outside `held`, so that a child of `fork` can read it.
+    is_spent: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -68,7 +77,7 @@ impl Guard {
         let (name, token) = (holder.name().clone(), holder.fencing_token().value());
         let attempt = if let Holder::Job(job) = &*holder { job.attempts() } else { 0 };
         let held = Held { holder, session: session.clone(), is_for_job, _counted: session.guards.token() };
-        Self { name, token, attempt, held: ProcessBound::new(Mutex::new(Some(held))) }
+        Self { name, token, attempt, is_spent: false.into(), held: ProcessBound::new(Mutex::new(Some(held))) }
     }
 
     fn get(&self) -> Result<Held> {
@@ -81,6 +90,7 @@ impl Guard {
     /// its failure, and `None` marks it as done.
     fn end(&self, outcome: Option<Outcome>) -> Option<Call> {
         let (held, name) = (self.held.get()?.lock().take()?, self.name.clone());
+        self.is_spent.store(self.attempt == 0 || outcome.is_some() || !held.is_held(), Ordering::Relaxed);
         Some(Call::new(held.session.runner, Kind::Uninterrupted, async move {
             let Held { holder, session: _session, _counted, .. } = held;
             let (was_held, ended) = (holder.is_held(), holder.ended());
@@ -111,6 +121,12 @@ impl Guard {
     #[getter]
     fn is_open(&self) -> bool {
         self.held.get().is_some_and(|held| held.lock().is_some())
+    }
+
+    /// Returns `true` if the guard has been released, unless that has marked a job as done.
+    #[getter]
+    fn is_spent(&self) -> bool {
+        self.is_spent.load(Ordering::Relaxed)
     }
 
     #[getter]

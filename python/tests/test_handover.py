@@ -49,19 +49,26 @@ def test_a_released_guard_cannot_be_entered(block) -> None:
         pytest.fail("the block runs without its lock")
 
 
-def test_a_forked_child_cannot_enter_the_guard_of_its_parent(redis: Server, name: str) -> None:
-    source = """
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_forked_child_can_enter_a_guard_unless_it_was_released(
+    redis: Server, name: str, is_released
+) -> None:
+    source = f"""
         with locks.lock(name) as guard:
+            if {is_released}:
+                guard.release()
             if child := os.fork():
                 os.waitpid(child, 0)
+                print(locks.lock(name).locked())
             else:
                 try:
                     with guard:
                         print("entered")
-                except polylock.LockLost as error:
-                    print(error)
+                except polylock.LockLost:
+                    print("refused")
     """
-    assert "the parent process acquired it" in redis.run_python(source, name)
+    expected = ["refused", "False"] if is_released else ["entered", "True"]
+    assert redis.run_python(source, name).split() == expected
 
 
 def test_the_guard_of_a_job_that_has_ended_can_be_entered_only_if_the_job_is_done() -> None:
@@ -74,6 +81,15 @@ def test_the_guard_of_a_job_that_has_ended_can_be_entered_only_if_the_job_is_don
         pass
     with done:
         assert not done.held
+
+
+def test_a_job_that_was_lost_before_its_release_cannot_be_entered(polylock_memory: Memory) -> None:
+    with LOCKS.once("a", key="v1") as job:
+        polylock_memory.lose("a")
+        with pytest.raises(polylock.LockLost):
+            job.release()
+    with pytest.raises(polylock.LockLost), job:
+        pytest.fail("another worker may be running the job")
 
 
 def test_the_first_block_that_ends_completes_a_job() -> None:
