@@ -102,7 +102,7 @@ class Guard(Exits):
             )
         hold.move_to_caller()
         hold.enter(statement)
-        if hold.is_ending:
+        if hold.endings:
             too_late = LockLost(f"the lock {self.name!r} is not held: its last block has ended")
             hold.leave(statement, too_late)
             raise too_late

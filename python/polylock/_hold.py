@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Hashable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypeVar
 
 from . import _native
@@ -52,8 +53,6 @@ class Hold:
     """The guard that `acquire` has returned, until a `with` block takes over the hold."""
     releaser: weakref.ref[object] | None = None
     """This reference is alive while a `Lock.release` that was passed to a helper may still run."""
-    is_ending = False
-    """Whether a lock's last block has ended, so that no new one may begin."""
 
     def __init__(self, server: Hashable, lock: _native.Lock) -> None:
         self.server, self.part, self.is_reader = server, lock.part, lock.is_reader
@@ -61,6 +60,8 @@ class Hold:
         """`None` while `lock_any` has not chosen."""
         self.owner = Owner()
         self._blocks: dict[Statement, _Block] = {}
+        self.endings: list[None] = []
+        """Has an entry for each block that may be the lock's last. No new block may begin then."""
         self._register()
 
     @property
@@ -193,28 +194,46 @@ class Hold:
         )
 
     def _end(self, block: _Block | None, error: BaseException | None) -> _native.Call[None] | None:
+        if (guard := self.guard) is None:
+            return None
+        is_lost = guard.is_lost  # once this block is removed, another one may release the guard
         if block:
             self._blocks.pop(block.statement, None)
-        if self.guard is None or not self.guard.is_open:
-            return None
-        if not self.guard.attempt and (others := self._blocks_that_keep_the_lock()):
+        if guard.is_open and not guard.attempt and (others := self._blocks_that_keep_the_lock()):
             last = others[-1]
             self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
             self.is_in_block = last.statement.stays_with_owner
-            self.guard.check()
-            return None
-        return self.guard.release() if error is None else self.guard.fail(not is_failure(error))
+        elif call := (guard.release() if error is None else guard.fail(not is_failure(error))):
+            return call
+        if is_lost:
+            guard.check()
+        return None
+
+    def _end_dropped(self, statement: Statement, closer: object) -> None:
+        """Ends a block whose closer has died. Any release continues in the background."""
+        if block := self._blocks.get(statement):
+            with contextlib.suppress(LockLost):
+                self._end(block, None)
 
     def _blocks_that_keep_the_lock(self) -> list[_Block]:
-        """Returns the open blocks, and sets `is_ending` if there are none.
+        """Returns the open blocks, and leaves an entry in `endings` if there are none.
 
-        A thread that enters a block adds it first, and reads `is_ending` afterwards. So either that thread
-        sees the flag, or the second look here sees its block. That avoids a mutex.
+        A thread that enters a block adds it first, and reads `endings` afterwards. So either that thread
+        sees the entry, or the second look here sees its block. That avoids a mutex.
         """
-        if self._blocks and (blocks := self.open_blocks()):
+        if self._blocks and (blocks := self._watched_blocks()):
             return blocks
-        self.is_ending = True
-        return self.open_blocks() if self._blocks else []
+        self.endings.append(None)
+        if blocks := self._watched_blocks() if self._blocks else []:
+            self.endings.pop()
+        return blocks
+
+    def _watched_blocks(self) -> list[_Block]:
+        """Returns the open blocks, and makes each of them end if its closer dies."""
+        for statement in self._blocks.copy():
+            if (closer := statement.closer()) is not None:
+                statement.closer = weakref.ref(closer, partial(self._end_dropped, statement))
+        return self.open_blocks()
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
         """Whether to raise an error of the release, which must never hide the block's own exception."""

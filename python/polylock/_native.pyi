@@ -68,6 +68,7 @@ class Guard:
     held: bool
     is_open: bool
     is_spent: bool
+    is_lost: bool
     remaining: float
     def check(self) -> None: ...
     def share(self) -> Guard: ...

@@ -129,6 +129,12 @@ impl Guard {
         self.is_spent.load(Ordering::Relaxed)
     }
 
+    /// Returns `true` if a release would report a loss. Unlike `held`, this ignores a `close` that is still waiting.
+    #[getter]
+    fn is_lost(&self) -> bool {
+        self.get().is_ok_and(|held| !held.holder.is_held())
+    }
+
     #[getter]
     fn remaining(&self) -> f64 {
         self.get().ok().filter(Held::is_held).map_or(0.0, |held| held.holder.remaining().as_secs_f64())

@@ -145,6 +145,19 @@ def test_each_block_reports_a_loss(polylock_memory: Memory, pool) -> None:
             finish()
 
 
+@pytest.mark.parametrize("is_in_time", [False, True])
+def test_a_block_ends_normally_only_while_close_waits_for_it(is_in_time: bool, pool) -> None:
+    locks = polylock.connect("memory:?request_timeout=1h")
+    ending = contextlib.nullcontext if is_in_time else lambda: pytest.raises(polylock.LockLost)
+    with ThreadPoolExecutor(1) as closer, contextlib.ExitStack() as later:
+        with ending(), locks.lock("a") as guard:
+            finish = later.enter_context(receiving(guard, pool))
+            closing = closer.submit(locks.close, TIMEOUT if is_in_time else 0.01)
+            until(lambda: not guard.held if is_in_time else closing.done())
+        with ending():
+            finish()
+
+
 @pytest.mark.parametrize("leaves", ["giver", "receiver", "neither"])
 def test_a_loss_cancels_only_the_tasks_whose_blocks_are_open(leaves: str, polylock_memory: Memory) -> None:
     async def main() -> None:
@@ -188,6 +201,18 @@ def test_a_block_that_nothing_can_end_does_not_keep_the_lock() -> None:
     assert not lock.locked()
 
 
+def test_dropping_the_givers_stack_releases_the_lock_if_the_receiver_has_finished(pool) -> None:
+    lock = LOCKS.lock("a")
+    with contextlib.ExitStack() as stack:
+        guard = stack.enter_context(lock)
+        with receiving(guard, pool) as finish:
+            finish()
+        assert guard.held
+        stack.pop_all()
+    assert not guard.held
+    until(lambda: not lock.locked())
+
+
 def test_a_guard_that_cannot_move_stays_with_its_block(pool) -> None:
     lock = LOCKS.lock("a", reentrant=True)
     with lock as guard:
@@ -214,6 +239,8 @@ def test_a_receiver_that_enters_as_the_giver_leaves_has_the_lock_or_raises(pool)
         sys.settrace(before)
         with stack:
             assert guard.held == (entering == [None])
+            if guard.held:
+                stack.enter_context(guard)
         until(lambda: not lock.locked())
         outcomes.update(map(type, entering))
         return bool(entering)
@@ -222,3 +249,33 @@ def test_a_receiver_that_enters_as_the_giver_leaves_has_the_lock_or_raises(pool)
         if not enter_at_line(number):
             break
     assert outcomes == {type(None), polylock.LockLost}
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_giver_that_leaves_with_the_receiver_raises_only_after_a_loss(
+    is_lost, polylock_memory, pool
+) -> None:
+    def finish_at_line(number: int) -> bool:
+        """Lets the receiver leave at this line of the giver's exit. Returns `False` if there is none."""
+        lines, stack, before = itertools.count(), contextlib.ExitStack(), sys.gettrace()
+
+        def trace(frame, event, _):
+            if event == "line" and frame.f_globals["__name__"] == "polylock._hold" and next(lines) == number:
+                pool.submit(stack.close).exception()
+            return trace
+
+        lock = LOCKS.lock(f"a{number}")
+        ending = pytest.raises(polylock.LockLost) if is_lost else contextlib.nullcontext()
+        try:
+            with ending, lock as guard:
+                pool.submit(stack.enter_context, guard).result()
+                if is_lost:
+                    polylock_memory.lose(lock.name)
+                sys.settrace(trace)
+        finally:
+            sys.settrace(before)
+        pool.submit(stack.close).exception()
+        until(lambda: not lock.locked())
+        return next(lines) > number
+
+    assert len(list(itertools.takewhile(finish_at_line, itertools.count()))) > 1
