@@ -32,7 +32,8 @@ mod unix;
 )]
 mod file_name;
 mod guarantees;
-#[cfg(all(test, any(target_os = "linux", target_os = "macos")))]
+#[cfg(test)]
+#[cfg(any(target_os = "linux", target_os = "macos"))]
 mod properties;
 
 use lock_core::{

@@ -59,7 +59,7 @@ impl Stage {
         let held = caller
             .block_on(async { Locks::with_options(store.clone(), options())?.lock("x")?.acquire().await });
         let locks = runtime.block_on(async { Locks::with_options(store.clone(), options()) }).unwrap();
-        let runtime = (!matches!(opener, Opener::ShutsDownFirst)).then(move || runtime);
+        let runtime = (!matches!(opener, Opener::ShutsDownFirst)).then_some(runtime);
         let lock = locks.lock("x").unwrap();
         let mut wait: Wait = Box::pin(async move { lock.acquire_within(timeout).await });
         let (_opener, stop) = oneshot::channel();

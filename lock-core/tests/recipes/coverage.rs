@@ -12,11 +12,10 @@ impl Coverage {
         *self.0.borrow_mut().entry(situation.into()).or_default() += 1;
     }
 
-    /// Prints the counts, and panics unless the fixed seed has reached each of these situations.
+    /// Panics unless the fixed seed has reached each of these situations.
     pub(crate) fn require(&self, seeds: Seeds, situations: &[&str]) {
         let counts = self.0.borrow();
-        println!("{counts:#?}");
         let missing: Vec<_> = situations.iter().filter(|it| !counts.contains_key(**it)).collect();
-        assert!(missing.is_empty() || matches!(seeds, Seeds::Fresh), "never reached: {missing:?}");
+        assert!(missing.is_empty() || matches!(seeds, Seeds::Fresh), "{missing:?} not in {counts:#?}");
     }
 }
