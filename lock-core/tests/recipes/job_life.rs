@@ -460,3 +460,13 @@ async fn a_copied_long_key_keeps_its_retry_delay_beside_a_key_with_more_attempts
     let verdict = target.lock("report").unwrap().dry_run(&long_key(1)).await.unwrap();
     assert_eq!(verdict, Verdict::Skipped(Skip::RetryAt(at(2000))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forced_run_of_a_done_key_that_a_pause_stops_adds_no_run_to_the_history() {
+    let lock = Locks::new(Memory::new()).unwrap().lock("migrate").unwrap();
+    let key = Slot::key("v2").unwrap();
+    due(&lock, &key).await.complete().await.unwrap();
+    lock.pause(None).await.unwrap();
+    assert!(matches!(lock.once(&key.again()).await.unwrap(), Once::Skipped(Skip::Paused(_))));
+    assert_eq!(lock.history().await.unwrap().runs.len(), 1);
+}

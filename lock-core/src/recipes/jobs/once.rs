@@ -276,7 +276,9 @@ async fn begin(guard: Guard, slot: &Slot, lock: Option<&Lock>) -> Result<Once> {
 async fn record_skip(guard: &Guard, slot: &Slot, lock: Option<&Lock>, records: Records, skip: &Skip) {
     let Records { progress, history: Some(mut history), pause, .. } = records else { return };
     let (before, now) = (history.clone(), now(&guard.lock.requests));
-    history.catch_up(&progress);
+    if slot.end.is_some() {
+        history.catch_up(&progress);
+    }
     match skip {
         Skip::NewSchedule(since) => {
             history.introduce(slot, WallTime::from(*since));

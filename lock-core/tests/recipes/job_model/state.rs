@@ -50,10 +50,6 @@ impl State {
             if let Answer::Due(_) = allowed {
                 new.is_open |= std::mem::take(&mut new.is_inferred) && request.occasion.key().is_some();
             }
-            // Deviation: if a pause stops a forced run of a completed key, the history gains a run that never happened.
-            let is_done_key =
-                request.occasion.key().is_some() && self.job.completion(request.occasion).is_some();
-            new.is_open |= is_done_key && matches!(allowed, Answer::Paused(_));
             if is_harmful(hit, answer.is_some()) {
                 // A run may begin only after its attempt was counted.
                 states.extend(
