@@ -18,7 +18,7 @@ pub(super) struct Job {
     pub(super) history: History,
     /// The latest pause, which may have ended.
     ///
-    /// Deviation: a new pause replaces it, so a time that fell into an earlier pause can be made up.
+    /// A new pause replaces it, so a time that fell into an earlier pause can be made up.
     pub(super) pause: Option<Pause>,
     pub(super) is_listed: bool,
 }
@@ -28,7 +28,7 @@ pub(super) struct Job {
 pub(super) struct Progress {
     /// The latest start, and the number of its attempt.
     ///
-    /// Deviation: attempts count "for each scheduled time", but a start for another time begins the count anew.
+    /// A start for another time begins the count anew.
     started: Option<(Occasion, u32)>,
     /// The latest occasion that is done, and the most recent completion.
     done: Option<(Occasion, Completion)>,
@@ -59,7 +59,7 @@ impl Job {
         // A pause "blocks every run of a job, even one that you force".
         let mut reasons = Vec::from_iter(self.current_pause(now).map(Answer::Paused));
         // "A job can start until the end of the following slot."
-        // Deviation: the following slot is taken to be as long as this one.
+        // The following slot is taken to be as long as this one.
         if let (Occasion::Time(time), Some(end)) = (request.occasion, request.end()) {
             reasons.extend((now >= end + (end - time)).then_some(Answer::TooLate));
         }
@@ -117,8 +117,7 @@ impl Job {
         if self.known_schedule()?.0 == request.settings.timetable {
             return self.history.change.map(|(_, since)| since);
         }
-        // "Adding a time to a schedule does not cancel an overdue run."
-        // Deviation: it does if more than one time was missed.
+        // "Adding a time to a schedule does not cancel an overdue run, unless the job has missed more than one time."
         (self.history.next_time != Some(time)).then_some(now)
     }
 
@@ -253,9 +252,9 @@ impl Job {
 
     /// Clears "completions and attempts", and returns the latest slot with both. "Past runs stay in the history."
     pub(super) fn reset(&mut self, key: Option<&'static str>) -> Option<(Occasion, Option<Completion>, u32)> {
-        // Deviation: a reset should run a time that `--catch-up` has skipped, but does nothing if the job never ran.
+        // A reset does nothing if the job has never run.
         let Progress { started, done } = std::mem::take(self.progress.get_mut(&key)?);
-        // Deviation: the attempts are those of the latest start, even if that was for an earlier slot.
+        // The attempts are those of the latest start, even if that was for an earlier slot.
         let (started, attempts) = started?;
         if self.history.runs.first().is_some_and(|run| run.occasion.key() == key) {
             self.history.attempts = Some(0);

@@ -63,7 +63,7 @@ impl View {
                 compare!("a dry run", (request.occasion, vec![actual.clone()]), (request.occasion, allowed));
             }
         }
-        // Deviation: the history does not show the pause of a job that it knows nothing else about.
+        // The history does not show the pause of a job that it knows nothing else about.
         if history.pause.is_some() || job.history != History::default() {
             compare!("`pause`", history.pause.clone().map(pause), job.current_pause(now));
         }

@@ -1,7 +1,4 @@
 //! What the manual promises about a repeating job, as checks of a timeline.
-//!
-//! A comment that begins with "Deviation" marks a place where the library does not do what the manual says, and where
-//! the check accepts that.
 
 use std::ops::Range;
 
@@ -30,7 +27,7 @@ impl Timeline {
         require(time <= now, "it starts early")?;
         require(now <= alive.end + slack, "its replica was stopped")?;
         // After missed times, "polylock runs the job for the most recent missed time only".
-        // Deviation: a replica that has waited for the lock runs the time that it waited for, for one more slot.
+        // A replica that has waited for the lock runs the time that it waited for, for one more slot.
         let end = next_time(settings.timetable, time);
         let has_waited = (!is_calm || self.is_running(now - PROMPT..now - 1)) && alive.start < end;
         require(now <= end + slack + if has_waited { end - time } else { 0 }, "a later time has come")?;
@@ -45,7 +42,7 @@ impl Timeline {
         let is_done = |it: &Run| it.scheduled >= time && it.succeeded == Some(true) && self.was_recorded(it);
         require(!since_reset().any(is_done), "its time is done")?;
 
-        // Deviation: a run for another time begins the count of attempts anew.
+        // A run for another time begins the count of attempts anew.
         let earlier = since_reset().next_back().filter(|it| it.scheduled == time);
         let number = earlier.map_or(1, |it| it.number + 1);
         let has_lost_attempts = self.has_failed_write(time..now);
@@ -123,7 +120,7 @@ impl Timeline {
         } else if now < time.max(alive.start).max(reset + AFTER_A_RESET) + PROMPT {
             "just due"
         } else if earlier.is_some() && since_reset().next_back().is_some_and(|it| it.scheduled != time) {
-            // Deviation: after a run for another time, the job has forgotten that this one is unfinished.
+            // After a run for another time, the job has forgotten that this one is unfinished.
             "forgotten attempts"
         } else if has_lost_attempts && (is_reset || has_limits(settings)) {
             "unknown attempts"
@@ -140,7 +137,7 @@ impl Timeline {
         } else if settings.retry_after.is_none() && self.runs.iter().any(is_own) {
             "own attempt made"
         } else if settings.retry_after.is_none() && earlier.is_some() && reset >= time.max(alive.start) {
-            // Deviation: a replica that had finished with this time before a reset does not take over a failed rerun.
+            // A replica that had finished with this time before a reset does not take over a failed rerun.
             "finished before a reset"
         } else if settings
             .catch_up

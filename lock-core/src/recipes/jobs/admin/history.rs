@@ -42,7 +42,8 @@ pub struct History {
     /// The number of the attempt that a newly started replica would make for the current slot. This is set only if the
     /// running replicas will not retry that slot.
     pub attempt_of_new_replica: Option<u32>,
-    /// The current pause, if the job is paused and this user may read the pause.
+    /// The current pause, if the job is paused and this user may read the pause. A job that was never started
+    /// shows none.
     pub pause: Option<Pause>,
     /// Whether this user may not read the pause. This is not public API.
     #[doc(hidden)]

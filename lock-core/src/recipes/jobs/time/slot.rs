@@ -234,7 +234,7 @@ impl Slot {
     }
 
     /// Returns how much time is left to start the job, or `None` for a key. A job can start until the end of the
-    /// following slot.
+    /// following slot, which is taken to be as long as this one.
     ///
     /// A process that is still waiting for the lock at that time gives up, so that slow jobs do not pile up.
     #[must_use]
