@@ -252,6 +252,10 @@ struct Shell {
     keyboard: File,
     screen: Arc<Mutex<String>>,
     dir: TestDir,
+    #[cfg_attr(
+        any(not(target_os = "linux"), polylock_portable),
+        expect(dead_code, reason = "it ends bash when dropped")
+    )]
     process: Process,
 }
 
