@@ -176,6 +176,10 @@ async fn a_wait_in_months_causes_a_warning() {
         Ok(())
     }
 
+    // The warning appears once in each process, and other tests generate such durations.
+    if lock_conformance::support::passed_alone() {
+        return;
+    }
     let (log, _logging) = lock_conformance::logs::Log::start();
     work(&polylock::connect("memory:").await.unwrap()).await.unwrap();
     assert!(log.text().contains("means months"), "{}", log.text());
