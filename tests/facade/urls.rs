@@ -168,8 +168,10 @@ fn mistyped() -> impl Strategy<Value = String> {
             for (place, mistake) in mistakes {
                 parts[[if is_doubled { 6 } else { early }, 6, 8, 10][place]] = mistake;
             }
-            // `db:app,password=a@b` is a correct URL, with the user `db` and the host `b`.
-            let looks_like_login = !login.contains(':') && matches!(parts[5..10], ["db", ":", "app", _, ""]);
+            // `db:app,password=a@b` and `db:6380%26password=a@b` are correct URLs, with the user `db` and the host `b`.
+            let runs_together = !parts[5..11].concat().contains([',', ';', '&', ' ', '/']);
+            let looks_like_login = !login.contains(':')
+                && (runs_together && parts[8] != "?" || matches!(parts[5..10], ["db", ":", "app", _, ""]));
             if looks_like_login && password.contains('@') {
                 parts[6] = "/";
             }
