@@ -93,14 +93,7 @@ fn control_z_stops_the_job_and_fg_continues_it_under_the_lock() {
     let mut shell = Shell::start();
     // Use `exec`, because a child could still read our input after the shell has seen COMMAND stop.
     shell.types("polylock run n -- sh -c 'echo run''ning; exec cat'\n");
-    // Wait until COMMAND runs, because input that is typed earlier is not echoed.
-    shell.shows("running\r\n");
-    shell.types("one\n");
-    shell.shows("one\r\none\r\n");
-    shell.types("\x1a");
-    shell.shows("Stopped");
-    // Wait for the prompt, because the signal may discard earlier input.
-    shell.prompts();
+    shell.suspends_cat();
     shell.types("polylock run n --no-wait -- true; echo code:$?\n");
     shell.shows("code:75");
     shell.resumes_cat();
@@ -113,13 +106,7 @@ fn control_z_stops_the_job_and_fg_continues_it_under_the_lock() {
 fn a_job_that_is_stopped_for_longer_than_its_lease_is_ended_before_another_starts() {
     let mut shell = Shell::start();
     shell.types("polylock run n --ttl 3s --grace 6s -- sh -c 'echo $$ > pid; echo run''ning; exec cat'\n");
-    shell.shows("running\r\n");
-    shell.types("one\n");
-    shell.shows("one\r\none\r\n");
-    shell.types("\x1a");
-    shell.shows("Stopped");
-    // Wait for the prompt, because the signal may discard earlier input.
-    shell.prompts();
+    shell.suspends_cat();
     shell.types("polylock run n -- sh -c 'kill -0 $(cat pid) || echo an''other'\n");
     shell.shows("another");
     shell.types("fg\n");
@@ -309,6 +296,18 @@ impl Shell {
     /// Waits until bash asks for the next command.
     fn prompts(&mut self) {
         self.waits_for("a prompt", |screen| screen.ends_with("$ "));
+    }
+
+    /// Checks that a `cat` which has just been started reads the terminal, and then stops it with Ctrl-Z.
+    fn suspends_cat(&mut self) {
+        // Wait until COMMAND runs, because input that is typed earlier is not echoed.
+        self.shows("running\r\n");
+        self.types("one\n");
+        self.shows("one\r\none\r\n");
+        self.types("\x1a");
+        self.shows("Stopped");
+        // Wait for the prompt, because the signal may discard earlier input.
+        self.prompts();
     }
 
     /// Brings `cat` to the foreground, and waits until it copies a line.
