@@ -36,7 +36,7 @@ SECTION = """## Python
 This section compares polylock {version} with the `Lock` of redis-py {redis_py}, on Python {python} with
 Redis on the same machine. To repeat it, run `pip install ./python redis` and
 `python python/bench/compare.py --write`. The script updates this section.
-redis-py ran {with_or_without} its optional parser hiredis, which saves it about 12% of its time.
+redis-py ran {with_or_without} hiredis, an optional parser that can cut its time by about 12%.
 
 The first table shows how long `with lock: pass` takes on a free lock. The two libraries take turns in
 {rounds} rounds of {seconds:g} s. For "1 ms away", a relay delays each request.
