@@ -19,8 +19,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! To supply your own client, see [`S3Options::with_store`]. The backend is tested on MinIO and Ceph, but not on AWS.
-//! `lock-s3/README.md` in the repository describes the setup, the permissions, the cost, and which stores are safe.
+//! To supply your own client, see [`S3Options::with_store`]. The backend is tested on MinIO, and Ceph has passed the
+//! conformance suite. It is untested on AWS. `lock-s3/README.md` in the repository describes the setup, the permissions,
+//! the cost, and which stores are safe.
 
 mod backend;
 mod client;

@@ -99,8 +99,8 @@ impl Batch for Multis {
 }
 
 impl Multis {
-    /// Sends one `multi`, and lists the directories of the new nodes in the same round trip. Removes from `left` every
-    /// write that has finished or would make the next attempt fail.
+    /// Sends one `multi`, and lists the directories of the new nodes without awaiting its answer. Removes from `left`
+    /// every write that has finished or would make the next attempt fail.
     async fn attempt(&self, client: &Client, left: &mut Vec<(&Write, &mut Answer)>) -> Result<(), Error> {
         let (since, mut multi) = (Moment::now(), client.new_multi_writer());
         let with_directories = matches!(left.first(), Some((Write::CreateWithDirectory { .. }, _)));

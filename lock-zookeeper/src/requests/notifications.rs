@@ -65,8 +65,8 @@ impl Session {
         })
     }
 
-    /// Watches the claim's node and the two nodes ahead of it, in one round trip. Returns `None` if the predecessor or
-    /// the claim's node has already been deleted.
+    /// Watches the claim's node and the two nodes ahead of it, sending all requests at once. Returns `None` if the
+    /// predecessor or the claim's node has already been deleted.
     pub(crate) async fn watch_predecessor(
         self: &Arc<Self>,
         entry: &Arc<QueueEntry>,

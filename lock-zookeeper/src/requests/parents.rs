@@ -14,7 +14,7 @@ impl Shared {
         allow_existing(client.create(root, b"", &CreateMode::Persistent.with_acls(self.acls)).await)
     }
 
-    /// Creates a node whose children may belong to different users, and any missing ancestors, in two round trips.
+    /// Creates a node whose children may belong to different users, and any missing ancestors.
     ///
     /// Every user who may create children of the nearest existing ancestor gets the same permission on the new nodes.
     pub(super) async fn create_parent(&self, client: &Client, path: &str) -> Result<(), Error> {
