@@ -62,10 +62,10 @@ impl Job {
             (Some(lock), None) => Listing::start(lock, slot, now),
             (None, _) => None,
         };
-        if let Some(history) = records.history.as_mut().filter(|_| slot.end.is_some()) {
-            history.catch_up(&records.progress);
+        if let Some(history) = &mut records.history {
+            history.catch_up_for(slot, &records.progress);
         }
-        let was_due = records.history.as_ref().and_then(|history| history.next_slot);
+        let was_due = records.history.as_ref().and_then(HistoryRecord::next_slot);
         count_attempt(&guard, slot, &mut records).await?;
         let Records { progress, history, .. } = records;
         let mut stopwatch =
@@ -97,7 +97,7 @@ impl Job {
         let Self { guard, mut state } = self.record_completion().await?;
         Stopwatch::stop(state.stopwatch.take(), EventKind::Job(Outcome::Done));
         if let Some(history) = &mut state.history {
-            history.end(guard.fencing_token(), Outcome::Done, now(&guard.lock.requests));
+            history.complete(guard.fencing_token(), now(&guard.lock.requests));
             history.write(&guard).await;
         }
         guard.release_or_warn().await;

@@ -37,7 +37,7 @@ impl RetryRule {
         Self {
             max_attempts: history.max_attempts,
             first_delay: history.retry_after,
-            slot_end: history.next_slot,
+            slot_end: history.next_slot(),
         }
     }
 

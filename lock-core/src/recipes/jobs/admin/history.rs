@@ -132,7 +132,7 @@ impl Lock {
         // Without a retry delay, each replica makes only one attempt, so only a new replica would try this slot again.
         let (next, attempt_of_new_replica) = match next {
             Some(Next::Attempt { number: number @ 2.., .. }) if history.repeats && retry_at.is_none() => {
-                (history.next_slot.map(WallTime::system_time).map(Next::At), Some(number))
+                (history.next_slot().map(WallTime::system_time).map(Next::At), Some(number))
             }
             next => (next, None),
         };
@@ -161,14 +161,14 @@ impl Lock {
 fn past_times(history: &HistoryRecord, last_pause: Option<&Pause>) -> Option<Range<SystemTime>> {
     let scheduled = history.introduced.as_ref().map(|(since, _)| *since).or(history.since)?.system_time();
     let resumed = last_pause.map_or(Some(scheduled), |pause| pause.until)?;
-    Some(scheduled.max(resumed)..history.next_slot?.system_time())
+    Some(scheduled.max(resumed)..history.next_slot()?.system_time())
 }
 
 /// Returns when the job is next due, and the time of its retry if that is delayed.
 fn next(history: &HistoryRecord, now: SystemTime) -> (Option<Next>, Option<SystemTime>) {
-    let next_slot = history.next_slot.map(WallTime::system_time);
+    let next_slot = history.next_slot().map(WallTime::system_time);
     let ended = history.runs.first().filter(|run| run.outcome != Outcome::Running);
-    let is_open = !history.is_done && ended.is_some() && next_slot.is_none_or(|next_slot| now < next_slot);
+    let is_open = !history.is_done() && ended.is_some() && next_slot.is_none_or(|next_slot| now < next_slot);
     let attempt = Next::Attempt { number: history.attempts.saturating_add(1), of: history.max_attempts };
     match RetryRule::recorded_in(history).after(history.attempts, ended) {
         Retry::WithoutDelay if is_open => (Some(attempt), None),

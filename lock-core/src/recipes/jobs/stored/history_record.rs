@@ -26,6 +26,20 @@ const SHORT_KEY: usize = 32;
 /// Only [`Progress`] decides whether a job is done, so a job runs even if its history cannot be written.
 ///
 /// After `polylock-runs 1`, each line begins with a keyword. Readers skip lines that they do not know.
+///
+/// The fields `is_done` and `next_slot` tell when the job is due, and whether a slot has been skipped. Only these
+/// methods change them:
+///
+/// | Method | Event | `is_done` | `next_slot` |
+/// | --- | --- | --- | --- |
+/// | [`plan`](Self::plan) | The job becomes known. | | the slot's end |
+/// | [`start`](Self::start) | A run starts. | whether the slot is already complete | the slot's end, unless the run is outside a repeating job's schedule |
+/// | [`complete`](Self::complete), [`detach`](Self::detach) | A run completes its slot. | `true` | |
+/// | [`catch_up`](Self::catch_up) | A completion is missing from the history. | `true` | cleared if an unknown run has reached it |
+/// | [`pass_over`](Self::pass_over) | A slot is skipped. | `true` | the slot's end |
+/// | [`keep_unfinished`](Self::keep_unfinished) | A new schedule includes the unfinished slot. | | the slot's end |
+/// | [`reset`](Self::reset) | The job is reset. | `false` | cleared if it came from a clock that is ahead |
+/// | [`retire`](Self::retire) | A repeating job is forgotten. | `true` | cleared |
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HistoryRecord {
     /// When the job first became known, or returned after it was forgotten.
@@ -42,7 +56,7 @@ pub(crate) struct HistoryRecord {
     // The remaining fields describe the slot of the latest run.
     pub(crate) rule: Option<String>,
     pub(crate) time_zone: Option<String>,
-    pub(crate) next_slot: Option<WallTime>,
+    next_slot: Option<WallTime>,
     pub(crate) attempts: u32,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) retry_after: Option<Duration>,
@@ -51,8 +65,7 @@ pub(crate) struct HistoryRecord {
     /// Whether the process of the latest run checked for a pause. Earlier releases do not check, and some users lack
     /// the permission.
     pub(crate) obeys_pauses: bool,
-    /// Whether the latest slot was completed or skipped, so that nothing is due before `next_slot`.
-    pub(crate) is_done: bool,
+    is_done: bool,
 }
 
 impl HistoryRecord {
@@ -124,6 +137,16 @@ impl HistoryRecord {
         written.inspect_err(|error| warn!(%error, "could not write the job's history")).is_ok()
     }
 
+    /// Returns `true` if the latest slot was completed or skipped, so that nothing is due before the next slot.
+    pub(crate) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Returns when the slot after the latest one begins.
+    pub(crate) fn next_slot(&self) -> Option<WallTime> {
+        self.next_slot
+    }
+
     /// Returns the period or cron expression of the latest attempt in `progress`, or `None` if that attempt came from a
     /// release of polylock that kept no history.
     fn rule_of(&self, progress: &Progress) -> Option<&str> {
@@ -182,6 +205,11 @@ impl HistoryRecord {
     /// Notes that nothing is due before the end of this slot.
     pub(crate) fn pass_over(&mut self, slot: &Slot) {
         (self.next_slot, self.is_done) = (slot.end, true);
+    }
+
+    /// Notes that the unfinished latest slot now ends with this slot of a new schedule.
+    pub(crate) fn keep_unfinished(&mut self, slot: &Slot) {
+        self.next_slot = slot.end;
     }
 
     /// Records that the job is retired. A replica that brings back a repeating job finds no schedule, and therefore
@@ -243,6 +271,13 @@ impl HistoryRecord {
         (self.last_done, self.is_done) = (Some(Completion { by, at }), true);
     }
 
+    /// Like [`catch_up`](Self::catch_up), with the progress of this slot. That of a key has no times to add.
+    pub(crate) fn catch_up_for(&mut self, slot: &Slot, progress: &Progress) {
+        if slot.end.is_some() {
+            self.catch_up(progress);
+        }
+    }
+
     /// Adds a run that is starting. Call this before the attempt is counted in `progress`.
     pub(crate) fn start(&mut self, slot: &Slot, progress: &Progress, guard: &Guard, now: WallTime) {
         let (since, latest) = (self.rule_since(slot, progress), self.latest_rule(progress));
@@ -287,15 +322,20 @@ impl HistoryRecord {
         self.repeats = slot.repeats();
     }
 
-    /// Records the outcome of the run with this token.
+    /// Records the outcome of the run with this token, which need not be the latest run.
     pub(crate) fn end(&mut self, token: FencingToken, outcome: Outcome, now: WallTime) {
         let Some(run) = self.runs.iter_mut().find(|run| run.token == token.value()) else { return };
         (run.outcome, run.took) =
             (outcome, Some(now.system_time().duration_since(run.started).unwrap_or_default()));
         if outcome == Outcome::Done {
-            (self.last_done, self.is_done) =
-                (Some(Completion { by: run.by.clone(), at: now.system_time() }), true);
+            self.last_done = Some(Completion { by: run.by.clone(), at: now.system_time() });
         }
+    }
+
+    /// Records that the run with this token has completed the latest slot.
+    pub(crate) fn complete(&mut self, token: FencingToken, now: WallTime) {
+        self.end(token, Outcome::Done, now);
+        self.is_done = true;
     }
 
     /// Records that the latest run continues without the lock. The run is stored as done, because readers report a

@@ -53,8 +53,8 @@ impl Ticker {
     /// schedule includes it.
     fn introduce(&self, history: &mut HistoryRecord, progress: &Progress, slot: &Slot, since: WallTime) {
         history.catch_up(progress);
-        let unfinished = progress.started.as_ref().filter(|_| !history.is_done).map(|started| started.slot);
-        let owed = history.next_slot.filter(|next| *next <= self.since).or(unfinished);
+        let unfinished = progress.started.as_ref().filter(|_| !history.is_done()).map(|started| started.slot);
+        let owed = history.next_slot().filter(|next| *next <= self.since).or(unfinished);
         if let Some(owed) = owed.filter(|owed| *owed != slot.start) {
             let owed = shown(owed);
             warn!(target: MESSAGES, name = %self.lock.name(), "the job was not completed for {owed}, and now has a new schedule");
@@ -64,7 +64,7 @@ impl Ticker {
         }
         history.introduce(slot, since);
         match owed {
-            Some(owed) if owed == slot.start && unfinished == Some(owed) => history.next_slot = slot.end,
+            Some(owed) if owed == slot.start && unfinished == Some(owed) => history.keep_unfinished(slot),
             Some(owed) if owed == slot.start => {}
             _ => history.pass_over(slot),
         }
