@@ -42,7 +42,7 @@ use tracing::{debug, warn};
 
 use super::{
     delivery::Delivery,
-    flow::{BackgroundRelease, BackgroundReleases, Flow, GivenUp, ReleaseIn},
+    flow::{BackgroundRelease, BackgroundReleases, ReleaseIn},
     requests::Requests,
     shutdown::{LiveClaim, Shutdown},
     tenure::{GuardEnd, Tenure},
@@ -57,7 +57,6 @@ use crate::{
 pub(crate) struct Cleanup {
     queue: UnboundedSender<ToRelease>,
     pub(crate) pending: Arc<BackgroundReleases>,
-    flow: Arc<Flow>,
     pub(crate) shutdown: Arc<Shutdown>,
     tasks: TaskTracker,
 }
@@ -84,8 +83,6 @@ struct ToRelease {
     /// How the lock ended, if its guard was dropped. The release then logs a loss, because nobody else may learn of it.
     guard_end: Option<GuardEnd>,
     pending: BackgroundRelease,
-    /// A guard that counts the claim towards the limit on cancelled claims, or `None` if the claim has held the lock.
-    given_up: Option<GivenUp>,
     _token: TaskTrackerToken,
 }
 
@@ -98,16 +95,15 @@ impl Cleanup {
         background: &Handle,
     ) -> Arc<Self> {
         let (queue, queued) = mpsc::unbounded_channel();
-        let pending = Arc::<BackgroundReleases>::default();
+        let pending = requests.flow.pending.clone();
         let (shutdown, running) = Shutdown::watch(&requests, pending.clone(), &application, background);
-        let flow = requests.flow.clone();
         let releaser = Releaser { requests, application, shutdown: shutdown.clone() };
         let releasing = release_all(releaser, tasks.clone(), queued, pending.clone());
         background.spawn(async move {
             releasing.await;
             drop(running);
         });
-        Arc::new(Self { queue, pending, flow, shutdown, tasks })
+        Arc::new(Self { queue, pending, shutdown, tasks })
     }
 }
 
@@ -163,10 +159,9 @@ impl ReleaseOnDrop {
         let _ = self.cleanup.queue.send(ToRelease {
             claim: self.claim.clone(),
             in_doubt: self.delivery.is_in_doubt,
-            given_up: self.tenure.is_none().then(|| self.cleanup.flow.give_up(&self.claim.name)),
+            pending: BackgroundRelease::new(&self.cleanup.pending, &self.claim.name, self.tenure.is_none()),
             tenure: self.tenure.take(),
             guard_end,
-            pending: BackgroundRelease::new(&self.cleanup.pending, &self.claim.name),
             _token: self.token.clone(),
         });
     }
@@ -203,7 +198,7 @@ async fn release_all(
 
 impl Releaser {
     async fn release(self, to_release: ToRelease) {
-        let ToRelease { claim, in_doubt, tenure, guard_end, mut pending, given_up, .. } = to_release;
+        let ToRelease { claim, in_doubt, tenure, guard_end, mut pending, .. } = to_release;
         let clock = &self.requests.clock;
         let dropped_guard = tenure.as_deref().zip(guard_end);
         if let Some((tenure, end)) = dropped_guard {
@@ -215,10 +210,10 @@ impl Releaser {
         let is_over = async {
             // After two request timeouts, stop counting this claim towards the limit on cancelled claims. A release
             // that hangs, as on a locked row, must not hold back the claims of other locks for a whole lease.
-            if given_up.is_some() {
+            if !was_held {
                 clock.sleep_until(lease_over.min(clock.now() + 2 * self.requests.timeout)).await;
+                pending.make_room();
             }
-            drop(given_up);
             clock.sleep_until(lease_over).await;
         };
         let released = tokio::select! {

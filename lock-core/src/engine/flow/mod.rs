@@ -12,7 +12,7 @@
 //! | `renewals` | Finds out how many locks the server can renew. No new claim is sent while a renewal waits. | 8 or more | `a_process_gets_only_as_many_locks_as_the_server_can_renew` |
 //! | `background_releases` | Keeps the releases that follow an outage from delaying renewals. | 8 to 64 | `releases_in_the_background_are_limited` |
 //! | `application_releases` | Does the same on the application's runtime. It is separate so that a blocked runtime cannot starve the other releases. | 8 to 64 | `releases_on_a_blocked_runtime_delay_no_other` |
-//! | `given_up` | Holds new claims back while cancelled ones still await their release. | 8 per name, 512 in all | `dropped_waits_do_not_pile_up` |
+//! | `pending` | Holds new claims back while cancelled ones still await their release. | 8 per name, 512 in all | `dropped_waits_do_not_pile_up` |
 //! | [`name_turn`](Flow::name_turn) | Keeps a name whose releases hang from using up the limit of releases. | 1 per name | `a_name_whose_release_hangs_delays_no_other` |
 //! | `failed_releases` | Keeps the releases of failed tries from flooding a server that fails them all. | 4 retries per second | `the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them` |
 //!
@@ -21,7 +21,6 @@
 
 mod adaptive_limit;
 mod failed_releases;
-mod given_up;
 mod held_back;
 mod pending;
 mod renewal_limit;
@@ -39,13 +38,11 @@ use tokio::sync::MutexGuard;
 
 pub(crate) use self::{
     adaptive_limit::Permit,
-    given_up::GivenUp,
     pending::{BackgroundRelease, BackgroundReleases},
 };
 use self::{
     adaptive_limit::{AdaptiveLimit, Speed},
     failed_releases::FailedReleases,
-    given_up::GivenUpClaims,
     held_back::HeldBack,
     renewal_limit::RenewalLimit,
 };
@@ -67,7 +64,7 @@ pub(crate) struct Flow {
     renewals: RenewalLimit,
     background_releases: AdaptiveLimit,
     application_releases: AdaptiveLimit,
-    given_up: Arc<GivenUpClaims>,
+    pub(crate) pending: Arc<BackgroundReleases>,
     held_back: HeldBack,
     failed_releases: FailedReleases,
     /// The value of [`last_answer`](Self::last_answer), in nanoseconds since the start of the clock.
@@ -98,7 +95,7 @@ impl Flow {
             renewals: RenewalLimit::new(),
             background_releases: AdaptiveLimit::new(MAX_RELEASES),
             application_releases: AdaptiveLimit::new(MAX_RELEASES),
-            given_up: Arc::default(),
+            pending: Arc::default(),
             held_back: HeldBack::default(),
             failed_releases: FailedReleases::default(),
             last_answer: AtomicU64::new(0),
@@ -110,7 +107,7 @@ impl Flow {
 
     /// Returns a permit if a new claim of this lock may be sent immediately.
     pub(crate) fn try_admit(&self, name: &Name) -> Option<Permit<'_>> {
-        self.direct.try_acquire().filter(|_| !self.renewals.is_any_waiting() && self.given_up.has_room(name))
+        self.direct.try_acquire().filter(|_| !self.renewals.is_any_waiting() && self.pending.has_room(name))
     }
 
     /// Waits until the claim may be sent. Call this only from a task that is always polled.
@@ -118,7 +115,7 @@ impl Flow {
         if !claim.fresh {
             return self.repeated.acquire().await.map_err(|_| closed());
         }
-        self.given_up.room(&claim.name).await;
+        self.pending.room(&claim.name).await;
         let _unsent = self.held_back.add();
         loop {
             let permit = self.first.acquire().await.map_err(|_| closed())?;
@@ -223,11 +220,6 @@ impl Flow {
         lease_over: Moment,
     ) -> Option<MutexGuard<'a, ()>> {
         if claim.shares == Shares::ALL { self.unless_overdue(lease_over, release.turn()).await } else { None }
-    }
-
-    /// Counts a claim that never held its lock and still needs a release, until the returned value is dropped.
-    pub(crate) fn give_up(&self, name: &Name) -> GivenUp {
-        self.given_up.add(name)
     }
 
     /// Explains to the user why new claims are not sent, if renewals are holding them back.

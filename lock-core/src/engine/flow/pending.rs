@@ -10,7 +10,16 @@ use tokio::sync::{MutexGuard, Notify};
 
 use crate::{Name, backend::Mutex};
 
+/// A new claim waits while its lock has this many cancelled claims.
+const MAX_CANCELLED_PER_NAME: usize = 8;
+/// Every new claim waits while there are this many cancelled claims in total.
+const MAX_CANCELLED: usize = 512;
+
 /// Tracks the background releases that have not finished, by lock name.
+///
+/// Some of them belong to *cancelled claims*, which were dropped or failed before they got their lock. Cancelling an
+/// acquire is instant, but releasing its claim takes a round trip or two. Without a limit on such claims, a program that
+/// starts and cancels acquires in a loop would fill the server's queues.
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundReleases {
     /// The number of pending releases, which lets callers skip the mutex in the usual case that there are none.
@@ -18,15 +27,27 @@ pub(crate) struct BackgroundReleases {
     names: Mutex<Names>,
     /// A signal that fires when the last pending release has finished.
     all_done: Notify,
+    /// A signal that fires when the number of cancelled claims has fallen below one of its limits.
+    below_limit: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Names {
-    /// The pending releases of each lock, which are numbered in the order in which they began.
-    pending: HashMap<Name, (Arc<Turns>, BTreeSet<u64>)>,
+    pending: HashMap<Name, Releases>,
     last_number: u64,
+    /// The number of cancelled claims of all locks.
+    cancelled: usize,
     /// The locks whose release has failed since `Locks::close` was called, or `None` before that call.
     unconfirmed: Option<HashSet<Name>>,
+}
+
+/// The pending releases of one lock, which are numbered in the order in which they began.
+#[derive(Debug, Default)]
+struct Releases {
+    turns: Arc<Turns>,
+    numbers: BTreeSet<u64>,
+    /// The numbers of the releases that count as cancelled claims.
+    cancelled: BTreeSet<u64>,
 }
 
 /// Lets the releases of one lock take turns, and signals when one has finished.
@@ -70,7 +91,7 @@ impl BackgroundReleases {
         let newest = self.names.lock().last_number;
         let turns_if_pending = || {
             let names = self.names.lock();
-            let (turns, numbers) = names.pending.get(name)?;
+            let Releases { turns, numbers, .. } = names.pending.get(name)?;
             (*numbers.first()? <= newest).then(|| turns.clone())
         };
         let Some(turns) = turns_if_pending() else { return };
@@ -80,6 +101,30 @@ impl BackgroundReleases {
                 return;
             }
             finished.await;
+        }
+    }
+
+    /// Returns `true` if few enough cancelled claims are pending for a new claim of this lock to be sent.
+    pub(super) fn has_room(&self, name: &Name) -> bool {
+        if self.count() < MAX_CANCELLED_PER_NAME {
+            return true;
+        }
+        let names = self.names.lock();
+        names.cancelled < MAX_CANCELLED
+            && names
+                .pending
+                .get(name)
+                .is_none_or(|releases| releases.cancelled.len() < MAX_CANCELLED_PER_NAME)
+    }
+
+    /// Waits until a new claim of this lock may be sent.
+    pub(super) async fn room(&self, name: &Name) {
+        loop {
+            let below_limit = self.below_limit.notified();
+            if self.has_room(name) {
+                return;
+            }
+            below_limit.await;
         }
     }
 
@@ -100,13 +145,15 @@ impl BackgroundReleases {
 }
 
 impl BackgroundRelease {
-    pub(crate) fn new(all: &Arc<BackgroundReleases>, name: &Name) -> Self {
+    pub(crate) fn new(all: &Arc<BackgroundReleases>, name: &Name, is_cancelled: bool) -> Self {
         let mut names = all.names.lock();
         names.last_number += 1;
         let number = names.last_number;
-        let (turns, numbers) = names.pending.entry(name.clone()).or_default();
-        numbers.insert(number);
-        let turns = turns.clone();
+        names.cancelled += usize::from(is_cancelled);
+        let releases = names.pending.entry(name.clone()).or_default();
+        releases.numbers.insert(number);
+        releases.cancelled.extend(is_cancelled.then_some(number));
+        let turns = releases.turns.clone();
         all.count.fetch_add(1, Relaxed);
         drop(names);
         Self { all: all.clone(), turns, name: name.clone(), number }
@@ -115,6 +162,18 @@ impl BackgroundRelease {
     /// Waits for this release's turn among the releases of the same lock.
     pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
         self.turns.turn.lock().await
+    }
+
+    /// Stops counting this release towards the limits on cancelled claims.
+    pub(crate) fn make_room(&self) {
+        let Names { pending, cancelled: total, .. } = &mut *self.all.names.lock();
+        let Some(Releases { cancelled, .. }) = pending.get_mut(&self.name) else { return };
+        if cancelled.remove(&self.number) {
+            *total -= 1;
+            if *total + 1 == MAX_CANCELLED || cancelled.len() + 1 == MAX_CANCELLED_PER_NAME {
+                self.all.below_limit.notify_waiters();
+            }
+        }
     }
 
     /// Records that nobody knows whether the server has released the lock.
@@ -127,8 +186,9 @@ impl BackgroundRelease {
 
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
+        self.make_room();
         let mut names = self.all.names.lock();
-        if let Some((_, numbers)) = names.pending.get_mut(&self.name) {
+        if let Some(Releases { numbers, .. }) = names.pending.get_mut(&self.name) {
             numbers.remove(&self.number);
             self.all.count.fetch_sub(1, Relaxed);
             if numbers.is_empty() {
@@ -153,11 +213,11 @@ mod tests {
     #[test]
     fn a_caller_waits_for_earlier_releases_and_not_for_later_ones() {
         let (all, name) = (Arc::<BackgroundReleases>::default(), Name::new("a").unwrap());
-        let earlier = BackgroundRelease::new(&all, &name);
+        let earlier = BackgroundRelease::new(&all, &name, false);
         let mut finished = pin!(all.finished_so_far(&name));
         assert!(finished.as_mut().now_or_never().is_none());
-        drop(BackgroundRelease::new(&all, &name));
-        let _later = BackgroundRelease::new(&all, &name);
+        drop(BackgroundRelease::new(&all, &name, false));
+        let _later = BackgroundRelease::new(&all, &name, false);
         assert!(finished.as_mut().now_or_never().is_none());
         drop(earlier);
         assert!(finished.now_or_never().is_some());
