@@ -1,7 +1,8 @@
 //! Connects to the first address of a server that works.
 
-use std::{future::poll_fn, io, net::SocketAddr, task::Poll, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
@@ -91,24 +92,15 @@ pub async fn first_success<T: Send, E: Send>(
     attempts: Vec<impl Future<Output = Result<T, E>> + Send>,
     delay: Option<Duration>,
 ) -> Result<T, Vec<E>> {
-    let (mut waiting, mut running, mut errors) = (attempts.into_iter(), Vec::new(), Vec::new());
+    let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), Vec::new());
     loop {
-        running.extend(waiting.next().map(Box::pin));
+        running.extend(waiting.next());
         if running.is_empty() {
             return Err(errors);
         }
-        let next_outcome = poll_fn(|context| {
-            for index in 0..running.len() {
-                if let Poll::Ready(outcome) = running[index].as_mut().poll(context) {
-                    drop(running.remove(index));
-                    return Poll::Ready(outcome);
-                }
-            }
-            Poll::Pending
-        });
         tokio::select! {
             biased;
-            outcome = next_outcome => match outcome {
+            Some(outcome) = running.next() => match outcome {
                 Ok(value) => return Ok(value),
                 Err(error) => errors.push(error),
             },
