@@ -17,20 +17,9 @@ use std::{fs, path::Path};
 use self::graph::Cycle;
 use crate::{step::Result, workspace};
 
-/// The cycles that cannot be removed without breaking the public API.
-const ALLOWED: &[Allowed] = &[];
-
 const PYTHON_PACKAGE: &str = "python/polylock";
 
-const ADVICE: &str = "Move what these modules share into a module that imports none of them, or merge them. If the public \
-                      API requires a cycle, add it to ALLOWED in xtask/src/cycles/mod.rs.";
-
-struct Allowed {
-    /// The name of the cycle, as the check prints it. The name lists every module, so no module can join the cycle
-    /// unnoticed.
-    cycle: &'static str,
-    reason: &'static str,
-}
+const ADVICE: &str = "Move what these modules share into a module that imports none of them, or merge them.";
 
 /// Checks the workspace in the folder `root`.
 pub(crate) fn check(root: &Path) -> Result {
@@ -46,20 +35,10 @@ pub(crate) fn check(root: &Path) -> Result {
         imports.extend(python::imports(&module, &file, &read(&file)?));
     }
     cycles.extend(graph::cycles(package, &imports));
-    judge(&cycles, ALLOWED)
+    judge(&cycles)
 }
 
-fn judge(cycles: &[Cycle], allowed: &[Allowed]) -> Result {
-    let forbidden = cycles.iter().filter(|cycle| allowed.iter().all(|entry| entry.cycle != cycle.name));
-    let mut problems: Vec<_> = forbidden.map(Cycle::to_string).collect();
-    if !problems.is_empty() {
-        problems.push(ADVICE.into());
-    }
-    for Allowed { cycle, reason } in allowed {
-        if cycles.iter().all(|found| found.name != *cycle) {
-            problems
-                .push(format!("There is no cycle \"{cycle}\". Remove it from ALLOWED, which says: {reason}"));
-        }
-    }
-    if problems.is_empty() { Ok(()) } else { Err(problems.join("\n\n").into()) }
+fn judge(cycles: &[Cycle]) -> Result {
+    let problems: String = cycles.iter().map(|cycle| format!("{cycle}\n\n")).collect();
+    if cycles.is_empty() { Ok(()) } else { Err((problems + ADVICE).into()) }
 }

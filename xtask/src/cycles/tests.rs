@@ -92,17 +92,9 @@ fn the_files_of_every_platform_are_read() {
 
 #[test]
 fn the_error_shows_the_imports_that_close_the_cycle() {
-    let error = judge(&with_code("use crate::Renamed;"), &[]).unwrap_err().to_string();
+    let error = judge(&with_code("use crate::Renamed;")).unwrap_err().to_string();
     let expected = "import cycle in src: a, b\n    a -> b: a.rs uses B\n    b -> a: b/mod.rs uses A\n";
     assert!(error.starts_with(expected), "{error}");
-}
-
-#[test]
-fn an_allowed_cycle_must_exist() {
-    let allowed = [Allowed { cycle: "src: a, b", reason: "Each returns the other." }];
-    judge(&with_code("use crate::a::A;"), &allowed).unwrap();
-    let error = judge(&[], &allowed).unwrap_err().to_string();
-    assert!(error.starts_with("There is no cycle \"src: a, b\""), "{error}");
 }
 
 #[test]
