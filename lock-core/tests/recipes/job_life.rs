@@ -7,57 +7,25 @@ use std::{
 
 use lock_core::{
     Lock, Locks,
-    backend::{Clock, Moment, Mutex, PausedClock, Sleep},
+    backend::{Clock, Mutex},
     memory::Memory,
     recipes::{Next, Once, Outcome, Schedule, Skip, Slot, Verdict},
 };
 use tokio::time::sleep;
 
-use crate::support::{
-    Log, World, due,
-    faulty::{Faulty, Injection, RequestKind, Script},
-    secs,
+use crate::{
+    calendar::{Calendar, DAY, HOUR, at},
+    support::{
+        Log, World, due,
+        faulty::{Injection, RequestKind},
+        secs,
+    },
 };
 
-const HOUR: u64 = 3600;
-const DAY: u64 = 24 * HOUR;
-
-/// Paused time that begins on a Monday at midnight.
-#[derive(Clone, Debug)]
-pub(crate) struct Calendar(PausedClock, Moment);
-
-impl Clock for Calendar {
-    fn now(&self) -> Moment {
-        self.0.now()
-    }
-
-    fn sleep_until(&self, deadline: Moment) -> Sleep {
-        self.0.sleep_until(deadline)
-    }
-
-    fn wall_time(&self) -> SystemTime {
-        at(0) + self.now().saturating_since(self.1)
-    }
-}
-
 impl Calendar {
-    pub(crate) fn new(world: &World) -> Self {
-        Self(world.clock.clone(), world.clock.now())
-    }
-
-    pub(crate) fn replica(&self, world: &World) -> (Lock, Script) {
-        let (backend, script) = Faulty::new(world.store.clone());
-        let locks = Locks::with_clock(backend, World::options(), Arc::new(self.clone())).unwrap();
-        (locks.lock("report").unwrap(), script)
-    }
-
-    fn second(&self) -> u64 {
-        self.now().saturating_since(self.1).as_secs()
-    }
-
     /// Advances the clock to this second, and starts the job as cron would.
     async fn start(&self, lock: &Lock, schedule: &Schedule, second: u64) -> Once {
-        self.0.suspend(secs(second - self.second()));
+        self.skip_to(second);
         lock.once(&schedule.slot_at(self.wall_time()).unwrap()).await.unwrap()
     }
 
@@ -88,11 +56,6 @@ impl Calendar {
     async fn sleep_to(&self, second: u64) {
         sleep(secs(second - self.second())).await;
     }
-}
-
-/// Returns the time that lies this many seconds after the start of the calendar.
-pub(crate) fn at(second: u64) -> SystemTime {
-    SystemTime::UNIX_EPOCH + secs(DAY * (4 + 7 * 3000) + second)
 }
 
 fn cron(expression: &str) -> Schedule {

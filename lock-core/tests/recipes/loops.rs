@@ -9,7 +9,7 @@ use lock_core::{
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    job_life::Calendar,
+    calendar::Calendar,
     support::{
         World,
         faulty::{Injection, RequestKind, Script},

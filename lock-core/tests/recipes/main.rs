@@ -6,6 +6,9 @@
 mod any_lock;
 mod basics;
 #[cfg(feature = "schedule")]
+mod calendar;
+mod copies;
+#[cfg(feature = "schedule")]
 mod coverage;
 mod elections;
 #[path = "../support/generated/mod.rs"]

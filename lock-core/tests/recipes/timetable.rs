@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use lock_core::recipes::{Schedule, Slot};
 use proptest::{option, prelude::*, sample::select};
 
-use crate::{job_life::at, support::secs};
+use crate::{calendar::at, support::secs};
 
 /// A second of the tests' [calendar](at).
 pub(crate) type Time = u64;

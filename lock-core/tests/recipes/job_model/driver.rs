@@ -18,7 +18,7 @@ use super::{
     view::{self, View},
 };
 use crate::{
-    job_life::at,
+    calendar::at,
     support::{World, secs},
     timetable::{DAY, Settings, Time, second},
 };

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use super::story::{Fault, FaultKind};
 use crate::{
-    job_life::at,
+    calendar::at,
     support::{
         World,
         faulty::{Faulty, Injection, RequestKind, Script},

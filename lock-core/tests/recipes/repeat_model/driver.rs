@@ -16,7 +16,7 @@ use super::{
     timeline::{Millis, NEVER, Run, SECOND, Timeline},
 };
 use crate::{
-    job_life::{Calendar, at},
+    calendar::{Calendar, at},
     support::{
         World,
         faulty::{Faulty, Injection, RequestKind},
