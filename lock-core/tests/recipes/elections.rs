@@ -1,25 +1,20 @@
 //! Tests what the followers of an election see.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
-
-use async_trait::async_trait;
 use lock_core::{
-    Ended, ErrorKind, Locks, Loss, Name, Result,
-    backend::{Attempt, Backend, Claim, RecordWrite, Release, Renewal, Written},
-    guarantees::Guarantees,
-    memory::Memory,
+    Ended, ErrorKind, Loss, Result,
     recipes::{Election, Leader},
     state::Record,
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{
-    TTL, World,
-    faulty::{Injection, RequestKind, Script},
-    millis, secs,
+use crate::{
+    calendar::Calendar,
+    server::Server,
+    support::{
+        TTL, World,
+        faulty::{Injection, RequestKind, Script},
+        millis, secs,
+    },
 };
 
 fn candidate(world: &World) -> (Election, Script) {
@@ -100,55 +95,14 @@ async fn an_observer_notices_a_dead_leader_although_nobody_notifies_it() {
     assert_eq!(timeout(TTL * 3 / 2, observer.next()).await.unwrap().unwrap(), None);
 }
 
-/// A server that sends no notifications about records, and loses all records once the flag is set.
-#[derive(Debug)]
-struct Forgetful(Memory, Arc<AtomicBool>);
-
-impl Forgetful {
-    fn key(&self, key: &str) -> String {
-        format!("{key}/{}", self.1.load(Relaxed))
-    }
-}
-
-#[async_trait]
-impl Backend for Forgetful {
-    fn guarantees(&self) -> Guarantees {
-        self.0.guarantees()
-    }
-
-    async fn acquire(&self, claim: &Claim) -> Result<Attempt> {
-        self.0.acquire(claim).await
-    }
-
-    async fn renew(&self, claim: &Claim) -> Result<Renewal> {
-        self.0.renew(claim).await
-    }
-
-    async fn release(&self, claim: &Claim) -> Result<Release> {
-        self.0.release(claim).await
-    }
-
-    async fn read_record(&self, name: &Name, key: &str) -> Result<Option<Record>> {
-        self.0.read_record(name, &self.key(key)).await
-    }
-
-    async fn write_record(&self, claim: &Claim, write: &RecordWrite) -> Result<Written> {
-        let mut write = write.clone();
-        write.key = self.key(&write.key).into();
-        self.0.write_record(claim, &write).await
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_leader_restores_its_latest_address_within_a_ttl_and_a_polling_observer_sees_it() {
-    let (world, is_lost) = (World::new(), Arc::new(AtomicBool::new(false)));
-    let backend = Forgetful(world.store.clone(), is_lost.clone());
-    let locks = Locks::with_clock(backend, World::options(), Arc::new(world.clock.clone())).unwrap();
-    let election = Election::new(locks.lock("x").unwrap());
+    let server = Server::new(&Calendar::new(&World::new()));
+    let election = Election::new(server.client().lock("x").unwrap());
     let (mut observer, leadership) = (election.observe(), election.campaign("one").await.unwrap());
     leadership.proclaim("moved").await.unwrap();
     leadership.proclaim(&"x".repeat(Record::MAX_LEN + 1)).await.unwrap_err();
-    is_lost.store(true, Relaxed);
+    server.lose_records();
     assert_eq!(observer.next().await.unwrap(), None);
     assert_eq!(address(timeout(TTL + secs(2), observer.next()).await.unwrap()).unwrap(), "moved");
 }

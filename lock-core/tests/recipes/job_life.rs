@@ -1,9 +1,6 @@
-//! Tests editing, retrying, pausing, resetting and copying a job. Time is paused, and begins on a Monday.
+//! Tests editing, retrying, pausing and resetting a job. Time is paused, and begins on a Monday.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::sync::Arc;
 
 use lock_core::{
     Lock, Locks,
@@ -184,22 +181,6 @@ async fn a_dry_run_changes_nothing() {
     assert_eq!(lock.history().await.unwrap(), Default::default());
     due(lock, &slot).await.complete().await.unwrap();
     assert!(matches!(lock.dry_run(&slot).await.unwrap(), Verdict::Done(_)));
-}
-
-#[tokio::test]
-async fn a_second_copy_sets_no_mark_back() {
-    let [from, to] = [(); 2].map(|()| Locks::new(Memory::new()).unwrap());
-    let [ours, theirs] = [&from, &to].map(|locks| locks.lock("report").unwrap());
-    let day =
-        |number: u64| Slot::between(SystemTime::now() - secs(number), SystemTime::now() + secs(DAY)).unwrap();
-    let (earlier, later) = (day(2), day(1));
-    due(&ours, &earlier).await.complete().await.unwrap();
-    let copy = async || ours.copy_to(&to, Duration::from_secs(60)).await.unwrap().unwrap().records;
-    assert_eq!(copy().await, 2);
-    assert_eq!(to.jobs().await.unwrap(), [ours.name().clone()]);
-    due(&theirs, &later).await.complete().await.unwrap();
-    assert_eq!(copy().await, 0);
-    assert!(matches!(theirs.once(&later).await.unwrap(), Once::Done(_)));
 }
 
 /// Runs one replica until the second `until`, and returns the second at which each run started. If `fails` is set,

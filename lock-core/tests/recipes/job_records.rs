@@ -4,10 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use lock_core::{
     Lock, Locks, Name,
-    backend::{Attempt, Backend, Claim, Clock, Owner, RecordWrite},
-    memory::Memory,
+    backend::{Backend, Clock},
     recipes::{Once, Outcome, Schedule, Slot},
-    state::RecordVersion,
 };
 use proptest::{option, prelude::*, sample::select};
 use tokio::{runtime::Builder, time::timeout};
@@ -19,6 +17,7 @@ use crate::{
         properties,
         texts::damage,
     },
+    server::write,
     support::{World, due, millis, secs},
 };
 
@@ -109,14 +108,6 @@ fn damaged_records_cause_no_panic_or_hang(seeds: Seeds) {
                 .await;
         });
     });
-}
-
-async fn write(store: &Memory, (name, key): (&str, &str), value: &str) {
-    let claim = Claim::new(Name::new(name).unwrap(), Owner::random().unwrap(), secs(9));
-    let Ok(Attempt::Held(grant)) = store.acquire(&claim).await else { panic!("the lock is busy") };
-    let write = RecordWrite::new(key, value.as_bytes(), RecordVersion::new(grant.token, 1));
-    store.write_record(&claim, &write).await.unwrap();
-    store.release(&claim).await.unwrap();
 }
 
 /// Ignores every error, because refusing a damaged record is correct.

@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use lock_core::{
-    __private::job_list,
-    Lock, Locks,
+    Lock,
     memory::Memory,
     recipes::{History, Next, Once, Outcome, Slot},
 };
@@ -45,36 +44,6 @@ async fn the_history_tells_how_each_run_ended() {
     }
     assert_eq!(outcomes(&lock).await, [Outcome::TimedOut; History::MAX_RUNS]);
     assert_eq!(lock.history().await.unwrap().last_done.unwrap().by, "machine-0");
-}
-
-#[tokio::test]
-async fn all_jobs_are_listed_although_they_fill_several_records() {
-    let locks = Locks::new(Memory::new()).unwrap();
-    let names: Vec<_> = (0..40).map(|number| format!("{number:0255}")).collect();
-    for name in &names {
-        due(&locks.lock(name).unwrap(), &Slot::key("v1").unwrap()).await.complete().await.unwrap();
-    }
-    assert_eq!(locks.jobs().await.unwrap().iter().map(ToString::to_string).collect::<Vec<_>>(), names);
-}
-
-#[tokio::test]
-async fn a_retired_job_leaves_the_list_wherever_it_is_and_keeps_its_mark() {
-    let locks = Locks::new(Memory::new()).unwrap();
-    // The list of jobs holds 180 names of this length before it needs shards, so the last jobs go into shards.
-    let jobs: Vec<_> = (0..200).map(|number| locks.lock(format!("{number:0255}")).unwrap()).collect();
-    let slot = Slot::key("v1").unwrap();
-    for job in &jobs {
-        due(job, &slot).await.complete().await.unwrap();
-    }
-    for job in [&jobs[0], &jobs[199]] {
-        let guard = job.acquire().await.unwrap();
-        assert_eq!([job.forget(&guard).await.unwrap(), job.forget(&guard).await.unwrap()], [true, false]);
-        drop(guard);
-        assert!(matches!(job.once(&slot).await.unwrap(), Once::Done(_)));
-    }
-    assert!(locks.jobs().await.unwrap().iter().eq(jobs[1..199].iter().map(Lock::name)));
-    due(&jobs[0], &Slot::key("v2").unwrap()).await.complete().await.unwrap();
-    assert_eq!(locks.jobs().await.unwrap().len(), 199);
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,26 +87,6 @@ async fn an_unlisted_job_runs_once_and_does_not_wait_for_the_list() {
     assert_eq!(locks.jobs().await.unwrap(), []);
 }
 
-#[tokio::test(start_paused = true)]
-async fn keyed_jobs_leave_room_for_scheduled_jobs_and_a_full_list_says_so() {
-    let locks = Locks::new(Memory::new()).unwrap();
-    // These names all belong to one shard. A page holds 15 of them, and the list's first lock has 12 pages.
-    let mut names = (0..)
-        .map(|number| format!("{number:0255}"))
-        .filter(|name| lock_core::recipes::stable_hash(name) % 1_000_003 % 16 == 1);
-    let (keyed, scheduled) = (Slot::key("v1").unwrap(), Slot::every(HOUR).unwrap());
-    for (slot, jobs, expected) in
-        [(&keyed, 661, (660, false)), (&scheduled, 119, (779, false)), (&scheduled, 2, (780, true))]
-    {
-        for name in names.by_ref().take(jobs) {
-            due(&locks.lock(name).unwrap(), slot).await.complete().await.unwrap();
-        }
-        let list = job_list(&locks).await.unwrap();
-        assert_eq!((list.names.len(), list.is_full), expected);
-    }
-}
-
-#[cfg(feature = "schedule")]
 mod schedules {
     use lock_core::recipes::Schedule;
     use tokio::sync::mpsc::unbounded_channel;

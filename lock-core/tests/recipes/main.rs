@@ -5,29 +5,22 @@
 
 mod any_lock;
 mod basics;
-#[cfg(feature = "schedule")]
 mod calendar;
 mod copies;
-#[cfg(feature = "schedule")]
 mod coverage;
 mod elections;
 #[path = "../support/generated/mod.rs"]
 mod generated;
-#[cfg(feature = "schedule")]
 mod job_life;
-#[cfg(feature = "schedule")]
+mod job_list;
 mod job_model;
-#[cfg(feature = "schedule")]
 mod job_records;
 mod jobs;
-#[cfg(feature = "schedule")]
 mod loops;
-#[cfg(feature = "schedule")]
 mod repeat_model;
-#[cfg(feature = "schedule")]
 mod schedules;
+mod server;
 mod sets;
 #[path = "../support/mod.rs"]
 mod support;
-#[cfg(feature = "schedule")]
 mod timetable;
