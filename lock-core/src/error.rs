@@ -12,7 +12,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// [`run_within`](crate::Lock::run_within), which return an error for which [`is_busy`](Self::is_busy) is `true`.
 ///
 /// A request that failed may still have taken effect on the server, so polylock cleans up after it. Error messages
-/// never contain a password.
+/// contain no password, unless the URL has it in a part that is not meant for one.
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
 
