@@ -32,7 +32,7 @@ Template = Callable[..., Filled]
 
 _FORMATTER = string.Formatter()
 _BRACES = re.compile(r"\{\{|\{(?P<root>\w+)(?:[.\[!:](?:[^{}]|\{\w+\})*)?\}|[{}]")
-_SINGLE_BRACES = re.compile(r"(?<!\{)\{([^{}]*)\}")
+_SINGLE_BRACES = re.compile(r"(?<!\{)\{([^{}'\"]*)\}")
 _ADDRESS = re.compile(r" at 0x[0-9a-f]+>")
 _EXACT = (
     str,
@@ -78,7 +78,7 @@ def of_lock(text: str, work: Callable[..., object]) -> Callable[..., str] | None
 
 def of_job(text: str, work: Callable[..., object]) -> Template | None:
     """Works like `of_lock`, but keeps braces that do not name an argument, such as a Redis hash tag."""
-    with contextlib.suppress(ValueError):  # a built-in function may have no signature
+    with contextlib.suppress(Exception):  # the signature may be missing, or have an undefined annotation
         _warn_of_near_misses(text, work)
     roots = {match["root"] for match in _BRACES.finditer(text) if match["root"]}
     if not roots:
@@ -105,10 +105,8 @@ def _warn_of_near_misses(text: str, work: Callable[..., object]) -> None:
             is_unnamed = braces[1].strip()[:1] in ("", ":", "!")
             words = re.findall(r"[\w-]+", braces[1])  # a hash tag such as `{user-jobs}` is one word
             if is_unnamed or any(word.isidentifier() and word in _Parameters(work) for word in words):
-                advice = "write only the name of a parameter between the braces"
-                _warn_once(
-                    text, braces[1], f"is no placeholder, so it stays the same for all calls; {advice}"
-                )
+                problem = "is no placeholder, so it stays the same for all calls"
+                _warn_once(text, braces[1], f"{problem}; put only a parameter's name between the braces")
 
 
 def forget() -> None:

@@ -6,6 +6,7 @@ import copy
 import enum
 import functools
 import io
+import sys
 import uuid
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
@@ -206,3 +207,17 @@ def test_other_braces_are_silent(name: str, caplog: pytest.LogCaptureFixture) ->
 def test_a_hash_tag_that_contains_the_name_of_a_parameter_is_silent(work: Callable, caplog) -> None:
     assert LOCKS.once("{user-jobs}:welcome", key="v1")(work)(user=1) == 1
     assert caplog.messages == []
+
+
+def test_a_key_in_json_is_silent(caplog: pytest.LogCaptureFixture) -> None:
+    assert LOCKS.once("job", key='{"user": 1}')(lambda user: user)(1) == 1
+    assert caplog.messages == []
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="annotations are not evaluated lazily")
+def test_literal_braces_work_with_an_annotation_that_only_type_checkers_know() -> None:
+    @LOCKS.once("{my shop}:welcome", key="v1")
+    def welcome(user: Unknown) -> int:  # noqa: F821
+        return 1
+
+    assert welcome(None) == 1
