@@ -17,13 +17,11 @@ class Exits:
     def _exit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
-        Statement.forget()  # a direct call of `__exit__` is followed by no `__enter__`
         self._hold_of(statement, _frames.caller()).leave(statement, error)
 
     async def _aexit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
-        Statement.forget()
         await self._hold_of(statement, _frames.caller()).leave_async(statement, error)
 
     if TYPE_CHECKING:

@@ -67,6 +67,11 @@ def is_plain_with(frame: FrameType | None) -> bool:
     return frame.f_globals.get("__name__") not in ("contextlib", "inspect")
 
 
+def is_forwarded(frame: FrameType | None) -> bool:
+    """Whether the `__enter__` of a wrapper has called this frame."""
+    return bool(frame and frame.f_back and frame.f_back.f_code.co_name in _ENTER)
+
+
 def wrappers(frame: FrameType | None) -> list[object]:
     """Returns the objects that forward an `__enter__` or `__exit__` call, and any calling generator."""
     found: list[object] = []

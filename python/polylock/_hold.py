@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import warnings
 import weakref
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
@@ -20,7 +20,7 @@ from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
 from ._statement import Statement
-from ._waiting import is_failure
+from ._waiting import green_library, is_failure
 
 K = TypeVar("K")
 
@@ -151,14 +151,17 @@ class Hold:
         """Returns the blocks that can still end, the oldest first."""
         return [it for it in self._blocks.copy().values() if it.statement.closer() is not None]
 
-    def owners_of_blocking_blocks(self) -> list[Owner]:
-        """Returns who is inside a plain `with` block, directly or through `@contextmanager` functions."""
-        return [
-            it.owner
-            for it in self.open_blocks()
-            if it.statement.stays_with_owner or (it.movable_block and it.movable_block.is_nested_in_with)
-            if not it.watch
-        ]
+    def stall(self, is_stalled: Callable[[Owner], bool]) -> bool:
+        """Returns whether `close` stalls a plain `with` block. If so, `close` will wait for the others."""
+        blocks = self.open_blocks()
+        # Greenlets can share a thread, but only the current one is stalled.
+        stalled = [it for it in blocks if is_stalled(it.owner) if it.owner.is_current or not green_library()]
+        if not self.guard or self.is_job or not any(it.is_plain for it in stalled):
+            return False
+        with contextlib.suppress(LockLost):
+            for other in set(blocks).difference(stalled):
+                other.share = self.guard.share()
+        return True
 
     def cancel_task_on_loss(self, statement: Statement) -> None:
         if self.guard and (task := asyncio.current_task()):
@@ -199,8 +202,8 @@ class Hold:
         is_lost = guard.is_lost  # once this block is removed, another one may release the guard
         if block:
             self._blocks.pop(block.statement, None)
-        if guard.is_open and not guard.attempt and (others := self._blocks_that_keep_the_lock()):
-            last = others[-1]
+            block.share = None
+        if guard.is_open and not guard.attempt and (last := self._block_that_keeps_the_lock()):
             self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
             self.is_in_block = last.statement.stays_with_owner
         elif call := (guard.release() if error is None else guard.fail(not is_failure(error))):
@@ -215,25 +218,24 @@ class Hold:
             with contextlib.suppress(LockLost):
                 self._end(block, None)
 
-    def _blocks_that_keep_the_lock(self) -> list[_Block]:
-        """Returns the open blocks, and leaves an entry in `endings` if there are none.
+    def _block_that_keeps_the_lock(self) -> _Block | None:
+        """Returns the newest open block, which now ends if its closer dies. Otherwise adds to `endings`.
 
         A thread that enters a block adds it first, and reads `endings` afterwards. So either that thread
         sees the entry, or the second look here sees its block. That avoids a mutex.
         """
-        if self._blocks and (blocks := self._watched_blocks()):
-            return blocks
-        self.endings.append(None)
-        if blocks := self._watched_blocks() if self._blocks else []:
-            self.endings.pop()
-        return blocks
+        if not (block := self._watch_newest() if self._blocks else None):
+            self.endings.append(None)
+            if block := self._watch_newest() if self._blocks else None:
+                self.endings.pop()
+        return block
 
-    def _watched_blocks(self) -> list[_Block]:
-        """Returns the open blocks, and makes each of them end if its closer dies."""
-        for statement in self._blocks.copy():
+    def _watch_newest(self) -> _Block | None:
+        for statement, block in reversed(self._blocks.copy().items()):
             if (closer := statement.closer()) is not None:
                 statement.closer = weakref.ref(closer, partial(self._end_dropped, statement))
-        return self.open_blocks()
+                return block
+        return None
 
     def _must_raise(self, problem: Error, error: BaseException | None) -> bool:
         """Whether to raise an error of the release, which must never hide the block's own exception."""
@@ -298,7 +300,7 @@ def _open(holds: Iterable[weakref.ref[Hold]]) -> list[Hold]:
     return [hold for known in tuple(holds) if (hold := known()) and hold.is_open]
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, slots=True)
 class _Block:
     """An open `with` block, and the ownership that its hold returns to when the later blocks have ended."""
 
@@ -308,6 +310,14 @@ class _Block:
     movable_block: MovableBlock | None
     watch: LossWatch | None = None
     """Only an `async with` block has one."""
+    share: _native.Guard | None = None
+    """Another guard of the lock, which makes `close` wait for this block."""
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether this is a blocking `with` statement, directly or through `@contextmanager` functions."""
+        is_nested = self.movable_block is not None and self.movable_block.is_nested_in_with
+        return not self.watch and (self.statement.stays_with_owner or is_nested)
 
 
 class _Peers(list[weakref.ref[Hold]]):

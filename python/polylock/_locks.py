@@ -313,5 +313,5 @@ class Locks:
         closed.add(self._native)
         holds = [(hold, hold.guard) for hold in all_holds() if hold.guard]
         jobs = [guard for hold, guard in holds if hold.is_job and is_stalled(hold.owner)]
-        blocks = [guard for hold, guard in holds if any(map(is_stalled, hold.owners_of_blocking_blocks()))]
+        blocks = [guard for hold, guard in holds if hold.stall(is_stalled)]
         return self._native.close(wait, jobs, blocks)

@@ -17,10 +17,10 @@ class Statement:
 
     wrappers: Sequence[Callable[[], object]] = ()
     """References to the objects that have called `__enter__`. Only set if `is_manual` is true."""
-    closer: weakref.ref[object]
-    """The object that can end the block: its own `__exit__`, or the context manager if `is_manual` is true.
+    closer: Callable[[], object]
+    """A weak reference to what ends the block: its own `__exit__`, or the manager that a wrapper has entered.
 
-    It dies early if, for example, the program drops the result of `ExitStack.pop_all`.
+    It dies if the program drops the result of `ExitStack.pop_all`. A bare call of `__enter__` has none.
     """
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
@@ -33,15 +33,12 @@ class Statement:
     def take(manager: object) -> Statement:
         """Returns the statement that is calling the manager's `__enter__`."""
         statement: Statement | None = vars(_next).pop("statement", None)
-        if statement is None:
+        # The last lookup is stale if, for example, the program has called `__exit__` directly.
+        if statement is None or statement.closer() is None:
             statement = Statement(stays_with_owner=False, is_manual=True)
-            statement.closer = weakref.ref(manager)
+            is_wrapped = _frames.is_forwarded(_frames.caller())
+            statement.closer = weakref.ref(manager) if is_wrapped else lambda: None
         return statement
-
-    @staticmethod
-    def forget() -> None:
-        """Forgets the last lookup of `__exit__`."""
-        vars(_next).clear()
 
 
 class Exit:

@@ -201,6 +201,47 @@ def test_a_block_that_nothing_can_end_does_not_keep_the_lock() -> None:
     assert not lock.locked()
 
 
+@pytest.mark.parametrize("who", ["giver", "receiver"])
+def test_a_bare_call_of_enter_does_not_keep_the_lock(who: str, pool) -> None:
+    lock = LOCKS.lock("a")
+    if who == "giver":
+        with receiving(guard := lock.__enter__(), pool) as finish:
+            finish()
+    else:
+        with lock as guard:
+            pool.submit(lambda: guard.__enter__()).result()
+    assert not guard.held and not lock.locked()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_block_of_a_wrapper_keeps_the_lock_after_the_receivers_block(is_async: bool, pool) -> None:
+    lock = LOCKS.lock("a")
+
+    class Wrapper:
+        def __enter__(self):
+            return lock.__enter__()
+
+        def __exit__(self, *error):
+            return lock.__exit__(*error)
+
+        async def __aenter__(self):
+            return await lock.__aenter__()
+
+        async def __aexit__(self, *error):
+            return await lock.__aexit__(*error)
+
+    async def main() -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            guard = await stack.enter_async_context(Wrapper()) if is_async else stack.enter_context(Wrapper())
+            with receiving(guard, pool) as finish:
+                finish()
+            assert guard.held
+        assert not guard.held
+
+    for _ in range(2):  # the first round has called `__exit__` directly
+        asyncio.run(main())
+
+
 def test_dropping_the_givers_stack_releases_the_lock_if_the_receiver_has_finished(pool) -> None:
     lock = LOCKS.lock("a")
     with contextlib.ExitStack() as stack:

@@ -260,6 +260,50 @@ def test_close_in_a_signal_handler_waits_for_other_threads(redis: Server, name: 
     assert redis.holders(f"{name}/other") == [] and bool(redis.holders(name)) == ("os." in then)
 
 
+def test_close_waits_for_another_threads_block_of_the_guard_that_it_stalls(redis: Server, name: str) -> None:
+    source = """
+        import threading
+        entered = threading.Event()
+
+        def work():
+            with guard:
+                entered.set()
+                while guard.held:
+                    time.sleep(0.01)
+                time.sleep(0.3)
+                print("the thread has finished")
+
+        with locks.lock(name) as guard:
+            threading.Thread(target=work, daemon=True).start()
+            entered.wait()
+            print(locks.close("1h"), polylock.connect(os.environ["POLYLOCK_URL"]).lock(name).locked())
+    """
+    assert redis.run_python(source, name) == "the thread has finished\n[] True\n"
+    assert redis.holders(name) == []
+
+
+def test_close_waits_for_the_other_greenlets_of_its_thread(redis: Server, name: str) -> None:
+    source = """
+        import gevent.event, gevent.monkey
+        gevent.monkey.patch_all(thread=False)
+        entered = gevent.event.Event()
+
+        def work():
+            with locks.lock(name) as guard:
+                entered.set()
+                while guard.held:
+                    gevent.sleep(0.01)
+                gevent.sleep(0.3)
+                print("the greenlet has finished")
+
+        gevent.spawn(work)
+        entered.wait()
+        with locks.lock(name + "/own"):
+            print(locks.close("1h"))
+    """
+    assert redis.run_python(source, name) == "the greenlet has finished\n[]\n"
+
+
 def test_close_warns_if_its_time_is_over_while_it_stalls_a_block(
     redis: Server, name: str, caplog: pytest.LogCaptureFixture
 ) -> None:
