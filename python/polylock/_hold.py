@@ -20,7 +20,7 @@ from ._logs import logger
 from ._loss_watch import LossWatch
 from ._owner import Owner
 from ._statement import Statement
-from ._waiting import green_library, is_failure
+from ._waiting import green_library
 
 K = TypeVar("K")
 
@@ -206,7 +206,7 @@ class Hold:
         if guard.is_open and not guard.attempt and (last := self._block_that_keeps_the_lock()):
             self.owner, self._peers, self.movable_block = last.owner, last.peers, last.movable_block
             self.is_in_block = last.statement.stays_with_owner
-        elif call := (guard.release() if error is None else guard.fail(not is_failure(error))):
+        elif call := (guard.release() if error is None else guard.fail(not isinstance(error, Exception))):
             return call
         if is_lost:
             guard.check()

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import time
 
 from . import _signals
 from ._calls import is_exiting
 from ._errors import LockLost
 from ._owner import current_task
-from ._waiting import is_failure
 
 
 class Interruptions:
@@ -18,6 +18,7 @@ class Interruptions:
     def __init__(self, signals: _signals.Watch, earlier_cancellations: int) -> None:
         self.signals, self._earlier_error = signals, sys.exc_info()[1]
         self._earlier_cancellations = earlier_cancellations
+        self._start = time.monotonic() - 0.003  # libuv's timers can expire a few milliseconds early
 
     @property
     def is_cancelled(self) -> bool:
@@ -32,28 +33,32 @@ class Interruptions:
             return error
         seen = {id(error), id(self._earlier_error)}
         while (cause := error.__context__) is not None and id(cause) not in seen:
-            if isinstance(cause, asyncio.CancelledError):
-                if sys.version_info >= (3, 11) and self.is_cancelled and not _may_be_own_cancellation(error):
-                    return cause
-            elif isinstance(cause, KeyboardInterrupt | SystemExit) and self._is_interruption(cause):
+            # A timeout interrupts the work in the same ways.
+            if not isinstance(error, TimeoutError) and self._is_converted(cause, error):
                 return cause
             seen.add(id(error := cause))
         return None
+
+    def is_timeout_of_the_work(self, error: BaseException) -> bool:
+        """Whether gevent's or eventlet's `Timeout` began in this run. A silent one cannot leave the work."""
+        is_green = any(it.__module__ in ("gevent.timeout", "eventlet.timeout") for it in type(error).__mro__)
+        is_short = is_green and (getattr(error, "seconds", None) or 0) <= time.monotonic() - self._start
+        return is_short and getattr(error, "exception", None) is not False
 
     def _is_interruption(self, error: BaseException) -> bool:
         if isinstance(error, asyncio.CancelledError):
             return self.is_cancelled
         if isinstance(error, SystemExit):
             return self.signals.has_caused(error) or is_exiting()
-        return not is_failure(error)
+        return not isinstance(error, Exception)
 
-
-def _may_be_own_cancellation(error: BaseException) -> bool:
-    """Whether the error's source cancels its task itself, so that the count may have another reason."""
-    if sys.version_info >= (3, 11) and isinstance(error, BaseExceptionGroup):  # noqa: F821
-        return sys.version_info < (3, 13)
-    is_loss = isinstance(error, LockLost) and error.__cause__ is error.__context__
-    return is_loss or isinstance(error, TimeoutError)
+    def _is_converted(self, cause: BaseException, error: BaseException) -> bool:
+        if sys.version_info >= (3, 11) and isinstance(cause, asyncio.CancelledError):
+            # The count may be left over from a `TaskGroup`, so trust an explicit `raise … from` instead.
+            is_unsure = sys.version_info < (3, 13) or isinstance(error, LockLost)
+            return self.is_cancelled and not (is_unsure and error.__suppress_context__)
+        is_shutdown = isinstance(cause, SystemExit) and _signals.is_from_handler(cause)
+        return is_shutdown or isinstance(cause, KeyboardInterrupt)
 
 
 def cancellations() -> int:

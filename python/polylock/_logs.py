@@ -5,7 +5,6 @@ A dedicated Python thread does both, because Rust's threads never take the GIL.
 
 import _thread
 import contextlib
-import inspect
 import logging
 import os
 import threading
@@ -56,7 +55,7 @@ def forward() -> None:
         # An interpreter that is shutting down may refuse new threads.
         with contextlib.suppress(RuntimeError):
             # Under gevent, a `threading.Thread` that ends in a child of `fork` prints a traceback.
-            _thread.start_new_thread(_run, (_logs, not inspect.isbuiltin(_thread.start_new_thread)))
+            _thread.start_new_thread(_run, (_logs,))
     if logger.logger.isEnabledFor(logging.DEBUG) != _is_debug:
         _is_debug = not _is_debug
         _native.Logs.set_debug(_is_debug)
@@ -83,7 +82,7 @@ def stopping() -> Iterator[None]:
         pass
 
 
-def _run(logs: _native.Logs, is_greenlet: bool) -> None:
+def _run(logs: _native.Logs) -> None:
     threading.current_thread().name = "polylock-logs"
     with contextlib.suppress(Stale):  # a greenlet lives on in a child of `fork`
         while logs is _logs:
@@ -92,12 +91,8 @@ def _run(logs: _native.Logs, is_greenlet: bool) -> None:
                     return
                 _write(logs)
                 is_busy = _deliver_one(logs)
-            if is_busy:
-                continue
-            if is_greenlet:
+            if not is_busy:
                 _waiting.wait(logs.added(), is_idle=True)
-            else:  # gevent would end a real thread whose only wait is idle
-                _waiting.block_thread(logs.added())
 
 
 def _write(logs: _native.Logs) -> None:

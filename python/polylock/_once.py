@@ -88,7 +88,7 @@ class Once(Blocks[Job | None]):
             ticker = _native.Ticker(self._job, self._lock)
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving() as interruptions, job, self._exit_is_success(interruptions):
+                    with self._surviving() as interruptions, job, self._judging(interruptions):
                         job.check()
                         _work.returned(job, _work.finished(work, work()))
 
@@ -104,10 +104,7 @@ class Once(Blocks[Job | None]):
                     continue
                 with self._surviving(earlier) as interruptions:
                     async with job:
-                        with (
-                            self._exit_is_success(interruptions),
-                            _releasing_if_cancelled(job, interruptions),
-                        ):
+                        with self._judging(interruptions), _releasing_if_cancelled(job, interruptions):
                             job.check()
                             # A plain function has done its work by now, and must not count as failed.
                             if inspect.isawaitable(result := work()):
@@ -173,8 +170,8 @@ class Once(Blocks[Job | None]):
                     raise interruption  # noqa: B904  # it was not caused by `error`
 
     @contextlib.contextmanager
-    def _exit_is_success(self, interruptions: Interruptions) -> Iterator[None]:
-        """Treats `sys.exit(0)` as success, because a Click command would otherwise rerun on each worker."""
+    def _judging(self, interruptions: Interruptions) -> Iterator[None]:
+        """Treats `sys.exit(0)`, as Click calls it, as success, and the work's `Timeout` as a failure."""
         try:
             yield
         except SystemExit as error:
@@ -188,6 +185,10 @@ class Once(Blocks[Job | None]):
             if error.code not in (0, None) or interruptions.find(error) is not None:
                 raise
             logger.info("the job %r has called `sys.exit(0)`, and counts as done", self._name)
+        except BaseException as error:
+            if interruptions.is_timeout_of_the_work(error):
+                raise TimeoutError("a timeout within the job has expired") from error
+            raise
 
 
 @contextlib.contextmanager

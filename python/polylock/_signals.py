@@ -74,7 +74,7 @@ class Watch:
     def has_caused(self, error: SystemExit) -> bool:
         """Whether a signal may have caused this exit."""
         frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
-        if self.has_seen_signal or (self._listener and _has_call_of_handler(frames)):
+        if self.has_seen_signal or (self._listener and is_from_handler(error)):
             return True
         return self._has_lost_descriptor and (
             isinstance(error.__context__, asyncio.CancelledError | KeyboardInterrupt)
@@ -90,9 +90,9 @@ def _handlers() -> set[CodeType | None]:
     }
 
 
-def _has_call_of_handler(frames: list[FrameType]) -> bool:
-    """Whether a frame is a signal handler, which receives the interrupted frame as an argument."""
-    for caller, frame in itertools.pairwise(frames):
+def is_from_handler(error: SystemExit) -> bool:
+    """Whether the error has left a signal handler, which receives the interrupted frame as an argument."""
+    for (caller, _), (frame, _) in itertools.pairwise(traceback.walk_tb(error.__traceback__)):
         names, rest, _, values = inspect.getargvalues(frame)
         more = values.get(rest or "")
         if any(it is caller for it in (*map(values.get, names), *(more if type(more) is tuple else ()))):

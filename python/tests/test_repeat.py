@@ -46,6 +46,40 @@ def test_the_exit_of_a_signal_handler_ends_repeat_although_the_cleanup_fails() -
         job.repeat(work)
 
 
+def test_an_exit_that_the_work_converts_is_a_failure_despite_an_unrelated_signal() -> None:
+    job = LOCKS.once("job", per=1)
+
+    def work() -> None:
+        job.stop()
+        before = signal.signal(signal.SIGUSR1, lambda *_: None)
+        signal.raise_signal(signal.SIGUSR1)
+        signal.signal(signal.SIGUSR1, before)
+        try:
+            sys.exit(2)
+        except SystemExit as error:
+            raise RuntimeError("the tool has failed") from error
+
+    job.repeat(work)
+    assert [run.outcome for run in LOCKS.history("job").runs] == ["failed"]
+
+
+def test_a_watchdog_that_interrupts_the_work_does_not_end_repeat() -> None:
+    job = LOCKS.once("job", per=1)
+
+    def work() -> None:
+        job.stop()
+        try:
+            signal.raise_signal(signal.SIGINT)
+        except KeyboardInterrupt:
+            raise TimeoutError from None
+
+    try:
+        job.repeat(work)
+    except KeyboardInterrupt:  # pytest would take it for the user's
+        pytest.fail("the timeout has ended `repeat`")
+    assert [run.outcome for run in LOCKS.history("job").runs] == ["failed"]
+
+
 def test_a_ctrl_c_from_before_the_run_does_not_end_repeat() -> None:
     job = LOCKS.once("job", per=1)
     try:
@@ -115,6 +149,12 @@ async def convert_the_cancellation_of_another_task() -> None:
         raise OSError from error
 
 
+async def convert_a_cancellation_after_a_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    await convert_the_cancellation_of_another_task()
+
+
 @pytest.mark.parametrize(
     "failures",
     [
@@ -122,6 +162,7 @@ async def convert_the_cancellation_of_another_task() -> None:
         pytest.param([time_out_after_a_group], marks=counts_cancellations),
         pytest.param([fail_in_a_second_group], marks=counts_cancellations),
         pytest.param([lose_a_lock_after_a_group], marks=counts_cancellations),
+        pytest.param([convert_a_cancellation_after_a_group], marks=counts_cancellations),
         [convert_the_cancellation_of_another_task],
     ],
 )
@@ -150,6 +191,33 @@ def test_the_timeout_of_a_greenlet_is_a_failed_run(redis: Server, name: str, lib
     """
     redis.run_python(source, name)
     assert redis.outcomes(name) == ["failed"]
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+@pytest.mark.parametrize(
+    ("call", "timeout"),
+    [("job.repeat(work)", "3600"), ("job.repeat(work)", "0, False"), ("job(work)()", "3600")],
+)
+def test_a_timeout_around_a_job_interrupts_it(redis: Server, name: str, library, call, timeout) -> None:
+    source = f"""
+        import logging
+        logging.disable()
+        warnings.simplefilter("ignore")
+        from {library} import Timeout
+        job = locks.once(name, per=1)
+
+        def work():
+            job.stop()
+            raise Timeout({timeout})  # as a timer that was started before the run would
+
+        try:
+            {call}
+            print("the timeout is lost")
+        except Timeout:
+            pass
+    """
+    assert redis.run_python(source, name) == ""
+    assert redis.outcomes(name) == ["interrupted"]
 
 
 def test_an_unknown_base_exception_ends_repeat() -> None:
