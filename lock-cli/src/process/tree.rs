@@ -161,11 +161,6 @@ impl Tree {
         }
     }
 
-    /// Returns `true` if the tree contains any process other than the supervisor.
-    pub(crate) fn has_more_than(&mut self, supervisor: Pid) -> bool {
-        !self.group_is_empty() || self.members().is_ok_and(|all| all.iter().any(|pid| *pid != supervisor))
-    }
-
     /// Reaps a limited number of children, and returns `true` if no process is left.
     fn is_empty(&mut self) -> bool {
         if self.is_beside_others {
