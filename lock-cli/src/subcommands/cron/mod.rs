@@ -9,7 +9,7 @@ mod replica;
 mod requests;
 mod tasks;
 
-use std::{sync::Arc, time::Duration};
+use std::{os::unix::fs::FileTypeExt, sync::Arc, time::Duration};
 
 use polylock::guarantees::Promise;
 
@@ -77,13 +77,12 @@ async fn connect(what: &Cron) -> Result<Server, Failure> {
 }
 
 fn read_again(what: &Cron) -> Option<Crontab> {
-    // A pipe would now be empty.
-    if what.file.exists() && !what.file.is_file() {
-        exit::complain(&format!("the jobs stay as they were: {} is not a regular file", what.file.display()));
-        return None;
-    }
     let crontab =
         crontab::read(what).map_err(|failure| failure.after("the jobs stay as they were").report()).ok()?;
+    if crontab.text.is_empty() && what.file.metadata().is_ok_and(|file| file.file_type().is_fifo()) {
+        exit::complain(&format!("the jobs stay as they were: {} is an empty pipe", what.file.display()));
+        return None;
+    }
     exit::inform(&format!("read {} again; number of jobs: {}", what.file.display(), crontab.jobs.len()));
     Some(crontab)
 }

@@ -107,6 +107,20 @@ fn hup_keeps_the_jobs_of_a_crontab_from_a_pipe() {
 }
 
 #[test]
+fn hup_reads_a_named_pipe_again() {
+    let dir = TestDir::new();
+    assert!(Command::new("mkfifo").arg(dir.path("crontab")).status().unwrap().success());
+    let replica = replica(&dir.url(), &dir);
+    fs::write(dir.path("crontab"), "* * * * * * echo first").unwrap();
+    wait_for(&dir, "out", "first");
+    replica.signal(Signal::HUP);
+    // Write from another process, because opening the pipe blocks until polylock reads it.
+    let refill = "echo '* * * * * * echo second' > crontab";
+    let _writer = Process::start(Command::new("sh").args(["-c", refill]).current_dir(dir.path("")));
+    wait_for(&dir, "out", "second");
+}
+
+#[test]
 fn check_reads_a_file_however_it_was_saved_and_needs_no_server() {
     let dir = TestDir::new();
     let check = |bytes: &[u8]| {
