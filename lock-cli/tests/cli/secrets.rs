@@ -49,10 +49,21 @@ fn a_polylock_inside_command_stops_at_a_withheld_url_and_goes_on_with_a_url_file
     assert_eq!(output.status.code(), Some(64));
     assert!(text(&output.stderr).contains("POLYLOCK_URL_FILE"), "{output:?}");
 
-    let mut outer = run_at(&url, &dir.path(""), &["outer", "--", "sh", "-c", &inner]);
-    assert_eq!(text(&outer.env("POLYLOCK_URL_FILE", dir.path("url")).output().unwrap().stdout), "whole\n");
-    outer.env_remove("POLYLOCK_URL");
+    let mut outer = polylock();
+    outer.args(["run", "outer", "--", "sh", "-c", &inner]).env("POLYLOCK_URL_FILE", dir.path("url"));
     assert_eq!(text(&outer.output().unwrap().stdout), "whole\n");
+}
+
+/// The file may name another server than the withheld URL, which has overridden it for the outer run.
+#[test]
+fn a_withheld_url_overrides_a_url_file_and_the_advice_of_its_error_works() {
+    let dir = TestDir::new();
+    fs::write(dir.path("url"), dir.url()).unwrap();
+    let mut inner = run_at("withheld:", &dir.path(""), &["n", "true"]);
+    let output = inner.env("POLYLOCK_URL_FILE", dir.path("url")).output().unwrap();
+    assert_eq!(output.status.code(), Some(64));
+    assert!(text(&output.stderr).contains("unset POLYLOCK_URL and set POLYLOCK_URL_FILE"), "{output:?}");
+    assert!(inner.env_remove("POLYLOCK_URL").status().unwrap().success());
 }
 
 #[test]

@@ -29,8 +29,8 @@ const URL_FILE: &str = "POLYLOCK_URL_FILE";
 /// The machine-wide URL file, which gives cron, systemd and shells the same URL.
 const SYSTEM_FILE: &str = "/etc/polylock/url";
 
-/// The value that takes the place of a URL with a secret in COMMAND's environment. A `polylock` inside COMMAND then
-/// needs [`URL_FILE`], and fails without it instead of quietly locking somewhere else.
+/// The value that takes the place of a URL with a secret in COMMAND's environment. A `polylock` inside COMMAND fails
+/// when it sees this value, instead of quietly locking somewhere else. Even [`URL_FILE`] may name another server.
 const WITHHELD: &str = "withheld:";
 
 /// Where to look for the URL.
@@ -67,8 +67,7 @@ impl Location {
     }
 
     fn configured() -> Result<Self, Failure> {
-        let file = env::var_os(URL_FILE);
-        if let Some(url) = env::var_os(URL).filter(|url| url != WITHHELD || file.is_none()) {
+        if let Some(url) = env::var_os(URL) {
             if url.to_string_lossy().trim().is_empty() {
                 // Reject an empty URL, which probably comes from a script that has expanded an unset variable. Falling
                 // back to local locks would not exclude other machines.
@@ -81,12 +80,12 @@ impl Location {
             if url == WITHHELD {
                 return Err(Failure::usage(format!(
                     "this runs inside another `polylock run`, which does not pass on a {URL} with a password; \
-                     set {URL_FILE}, or use --url-file"
+                     use --url-file, or unset {URL} and set {URL_FILE}"
                 )));
             }
             return Self::parse(&url, Some(URL.into()));
         }
-        if let Some(path) = file {
+        if let Some(path) = env::var_os(URL_FILE) {
             if path.is_empty() {
                 return Err(Failure::usage(format!(
                     "{URL_FILE} is empty; set it to a file that contains the URL"
