@@ -3,7 +3,7 @@
 //! `/proc` uses the process IDs of the namespace in which it was mounted. In a container, that may be an outer
 //! namespace, so translate each ID with [`here`] before passing it to a system call.
 
-use std::{fmt::Display, fs, io, sync::LazyLock};
+use std::{fs, io, sync::LazyLock};
 
 use rustix::{
     io::Errno,
@@ -33,8 +33,8 @@ impl Stat {
 }
 
 /// Reads a file of a process. It may not be UTF-8, because Linux cuts the name of a process after 15 bytes.
-pub(super) fn read(process: impl Display, file: &str) -> io::Result<String> {
-    Ok(String::from_utf8_lossy(&fs::read(format!("/proc/{process}/{file}"))?).into_owned())
+pub(super) fn read(number: Pid, file: &str) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read(format!("/proc/{number}/{file}"))?).into_owned())
 }
 
 /// Returns the children of a process's main thread, including those whose own files the system hides.

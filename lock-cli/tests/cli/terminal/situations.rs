@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::Shell;
-use crate::support::{eventually, is_stopped, pid_in, runs, until};
+use crate::support::{children, eventually, is_stopped, pid_in, runs, text, until};
 
 /// Makes two tests of each row. In the line that the user types, `LOCK n` stands for the program and its lock.
 macro_rules! situations {
@@ -34,6 +34,10 @@ situations! {
         => "exit 130, worker stopped" | "exit 130, worker runs";
     a_step_succeeds_after_control_c: "sh script LOCK n sh catch 0", interrupts
         => "exit 9, worker runs" | "exit 130, worker runs";
+    a_step_is_an_interactive_shell: "sh script LOCK n bash --norc -i", discards_a_line
+        => "exit 9, worker runs" | "exit 9, worker runs";
+    a_script_with_job_control_fails: "LOCK n sh -m catch 3", interrupts
+        => "exit 3, worker stopped" | "exit 3, worker runs";
     a_step_signals_its_own_group: "sh script LOCK n sh -c 'kill 0'", waits
         => "exit 9" | "exit 143";
     a_step_sends_itself_int: "sh script LOCK n sh -c 'trap \"exit 3\" INT; kill -INT 0'", waits
@@ -82,6 +86,37 @@ fn a_job_that_succeeds_after_control_c_is_not_done() {
     }
 }
 
+/// A JVM answers Ctrl-\ with a thread dump.
+#[test]
+fn a_job_that_succeeds_after_control_backslash_is_done() {
+    let mut shell = enter("sh script polylock run n --once v1 sh catch 0");
+    pid_in(&shell.dir.path("worker"));
+    shell.types("\x1c");
+    assert_eq!((exit(&shell, 1), result(&shell)), ("exit 9".into(), "done".into()));
+    fs::remove_file(shell.dir.path("worker")).unwrap();
+}
+
+#[test]
+fn a_job_that_another_process_ends_with_int_is_recorded_as_killed() {
+    let shell = enter("polylock run n --once v1 sh work");
+    kill_process(pid_in(&shell.dir.path("worker")), Signal::INT).unwrap();
+    assert_eq!((exit(&shell, 1), result(&shell)), ("exit 130".into(), "killed".into()));
+}
+
+#[test]
+fn a_hang_up_interrupts_a_job_unless_its_command_ignores_it() {
+    for (command, expected) in [("sh catch 0", "interrupted"), ("nohup sh work", "done")] {
+        // Unlike bash, a script that leads the session passes no HUP on to polylock.
+        let mut shell = enter(&format!("exec sh script polylock run n --once v1 {command}"));
+        pid_in(&shell.dir.path("worker"));
+        shell.process.signal(Signal::KILL);
+        shell.process.code();
+        await_the_witness(pid_in(&shell.dir.path("parent")));
+        fs::remove_file(shell.dir.path("worker")).unwrap();
+        assert_eq!(result(&shell), expected);
+    }
+}
+
 #[test]
 fn a_caught_control_c_ends_a_repeating_job() {
     let mut shell = enter("polylock run n --repeat --schedule '* * * * * *' sh catch 0");
@@ -98,9 +133,9 @@ fn a_job_of_a_crontab_has_no_terminal() {
 
 const SCRIPTS: [(&str, &str); 8] = [
     ("script", "\"$@\"; exit 9"),
-    ("work", "echo $$ > worker; while [ -e worker ]; do sleep 0.05; done"),
+    ("work", "echo $PPID > parent; echo $$ > worker; while [ -e worker ]; do sleep 0.05; done"),
     ("brief", "stty echo; echo $$ > worker; until [ -s asker ]; do sleep 0.01; done; sleep 0.02"),
-    ("catch", "trap \"exit $1\" INT; sh work & wait"),
+    ("catch", "trap \"exit $1\" INT QUIT HUP; sh work & wait"),
     ("ask", "echo $$ > asker; read word < /dev/tty && echo $word > answer"),
     ("later", "until [ -s worker ]; do sleep 0.05; done; sh $1"),
     ("pause", "echo $PPID > paused; kill -STOP $PPID"),
@@ -127,6 +162,22 @@ fn exit(shell: &Shell, line: usize) -> String {
     eventually("the shell prompts", || shell.dir.read("exits").lines().nth(line).map(str::to_owned))
 }
 
+/// Returns the result of the job, once its lock is free.
+fn result(shell: &Shell) -> String {
+    assert!(shell.dir.run(&["n", "true"]).status().unwrap().success());
+    let (_, json) = crate::jobs::ask(&shell.dir.url(), &["jobs", "n", "--json"]);
+    json.split("\"result\":\"").nth(1).and_then(|rest| rest.split('"').next()).expect(&json).into()
+}
+
+/// Waits until the children of this process have handled their signals.
+fn await_the_witness(supervisor: Pid) {
+    let is_idle = |child| match fs::read(format!("/proc/{child}/status")) {
+        Ok(status) => ["State:\tS", "ShdPnd:\t0000000000000000"].iter().all(|it| text(&status).contains(it)),
+        Err(_) => true,
+    };
+    until("the witness is idle", || children(supervisor).into_iter().all(|it| is_idle(it) || !runs(it)));
+}
+
 fn waits(shell: &mut Shell) -> String {
     exit(shell, 1)
 }
@@ -135,6 +186,20 @@ fn interrupts(shell: &mut Shell) -> String {
     let worker = pid_in(&shell.dir.path("worker"));
     shell.types("\x03");
     format!("{}, worker {}", exit(shell, 1), if runs(worker) { "runs" } else { "stopped" })
+}
+
+/// Starts a worker at the prompt of an inner shell, presses Ctrl-C there, and leaves that shell with an error.
+fn discards_a_line(shell: &mut Shell) -> String {
+    shell.types("sh work &\n");
+    let worker = pid_in(&shell.dir.path("worker"));
+    shell.prompts();
+    // The shell can lose the first key after Ctrl-C.
+    shell.types("\x03\n\necho $PPID > supervisor\n");
+    await_the_witness(pid_in(&shell.dir.path("supervisor")));
+    shell.types("exit 3\n");
+    let result = format!("{}, worker {}", exit(shell, 1), if runs(worker) { "runs" } else { "stopped" });
+    fs::remove_file(shell.dir.path("worker")).unwrap();
+    result
 }
 
 fn answers(shell: &mut Shell) -> &'static str {
