@@ -58,8 +58,8 @@ class Blocks(Exits, Generic[G]):
         return guard
 
     def _hold_of(self, statement: Statement, caller: FrameType | None) -> Hold:
-        if statement in self._blocks:
-            return self._blocks.pop(statement)
+        if own := self._blocks.pop(statement, None):
+            return own
         # The program calls `__enter__` and `__exit__` itself.
         blocks = self._blocks.copy()
         if not blocks:

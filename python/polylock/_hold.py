@@ -169,7 +169,7 @@ class Hold:
 
     def leave(self, statement: Statement, error: BaseException | None) -> None:
         """Ends a block, and releases the lock if it was the last. `error` is the block's exception."""
-        block = self._block_of(statement)
+        block = self._blocks.get(statement) or self._manual_block()
         try:
             ask(lambda: self._end(block, error))
         except Error as problem:
@@ -177,7 +177,7 @@ class Hold:
                 raise
 
     async def leave_async(self, statement: Statement, error: BaseException | None) -> None:
-        block = self._block_of(statement)
+        block = self._blocks.get(statement) or self._manual_block()
         loss = block.watch.stop() if block and block.watch else None
         try:
             if call := self._end(block, error):
@@ -188,13 +188,10 @@ class Hold:
         if loss and isinstance(error, asyncio.CancelledError):
             raise loss from error
 
-    def _block_of(self, statement: Statement) -> _Block | None:
-        """Returns the block that ends. If the program calls `__exit__` itself, its statement is a new one."""
-        return self._blocks.get(statement) or max(
-            reversed(self._blocks.copy().values()),
-            key=lambda it: (it.statement.is_manual, it.owner.is_current),
-            default=None,
-        )
+    def _manual_block(self) -> _Block | None:
+        """Returns the block that ends if the program calls `__exit__` itself, with a new statement."""
+        blocks = reversed(self._blocks.copy().values())
+        return max(blocks, key=lambda it: (it.statement.is_manual, it.owner.is_current), default=None)
 
     def _end(self, block: _Block | None, error: BaseException | None) -> _native.Call[None] | None:
         if (guard := self.guard) is None:
