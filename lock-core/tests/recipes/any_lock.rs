@@ -135,6 +135,21 @@ async fn a_waiter_for_more_locks_than_it_can_queue_for_does_not_starve() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_waiter_that_moves_from_queue_to_queue_leaves_no_lock_out() {
+    let world = World::new();
+    let holder = world.client().0;
+    let mut guards = hold_all(&any(&holder, 36)).await;
+    // With this ttl, a waiter queues for only 32 locks at once.
+    let pool = any(&world.client_with(World::options().with_ttl(millis(300))).0, 36);
+    for _ in 0..100 {
+        let waiting = start_waiting(pool.clone()).await;
+        guards.remove(0).release().await.unwrap();
+        let name = timeout(secs(1), waiting).await.unwrap().unwrap().name().clone();
+        guards.push(holder.lock(name).unwrap().acquire().await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn none_means_that_all_are_busy() {
     let world = World::new();
     let (mut guards, (locks, script)) = (hold_all(&any(&world.client().0, 1000)).await, world.client());

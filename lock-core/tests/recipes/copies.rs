@@ -131,7 +131,7 @@ async fn a_copier_scans_again_only_for_a_job_that_has_run_since_its_scan() {
     let [from, to] = servers();
     let (source, target, [before, after]) =
         (from.client(), to.client(), ["v1", "v2"].map(|key| Slot::key(key).unwrap()));
-    let names = ["idle", "busy"].map(|name| Name::new(name).unwrap());
+    let names = ["idle", "quiet", "busy"].map(|name| Name::new(name).unwrap());
     for name in &names {
         for slot in [&today(), &before] {
             due(&source.lock(name).unwrap(), slot).await.complete().await.unwrap();
@@ -139,7 +139,7 @@ async fn a_copier_scans_again_only_for_a_job_that_has_run_since_its_scan() {
     }
     let copier = source.copier(&names).await.unwrap();
     due(&source.lock("busy").unwrap(), &after).await.complete().await.unwrap();
-    for (name, scans) in names.iter().zip([1, 2]) {
+    for (name, scans) in names.iter().zip([1, 1, 2]) {
         copier.copy(name, &target, HOUR).await.unwrap().unwrap();
         assert_eq!(from.state().scans, scans);
         for (slot, expected) in [(&today(), true), (&before, true), (&after, scans == 2)] {

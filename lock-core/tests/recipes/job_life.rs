@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use lock_core::{
-    Lock, Locks,
+    __private::history_and_past_times,
+    ErrorKind, Lock, Locks,
     backend::{Clock, Mutex},
     memory::Memory,
     recipes::{Next, Once, Outcome, Schedule, Skip, Slot, Verdict},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     calendar::{Calendar, DAY, HOUR, at},
@@ -135,6 +136,8 @@ async fn a_pause_lets_the_run_finish_and_no_burst_follows() {
     let later = calendar.repeat(&locks[..1], &schedule, |_| Some(0));
     calendar.sleep_to(2399).await;
     assert_eq!((starts.lock().clone(), later.lock().len()), (vec![0, 600], 0));
+    locks[0].pause(Some(secs(1))).await.unwrap();
+    assert_eq!(locks[1].history().await.unwrap().next, Some(Next::At(at(2400))));
     locks[0].pause(Some(secs(300))).await.unwrap();
     calendar.sleep_to(3200).await;
     assert_eq!([&starts.lock()[2..], &later.lock()].concat(), [3000]);
@@ -172,7 +175,7 @@ async fn a_replica_reports_missed_times_and_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dry_run_changes_nothing() {
-    let (_, locks) = replicas(1);
+    let (calendar, locks) = replicas(1);
     let (lock, slot) = (&locks[0], Slot::key("v1").unwrap());
     assert_eq!(lock.dry_run(&slot).await.unwrap(), Verdict::Due(1));
     sleep(secs(5)).await;
@@ -181,6 +184,11 @@ async fn a_dry_run_changes_nothing() {
     assert_eq!(lock.history().await.unwrap(), Default::default());
     due(lock, &slot).await.complete().await.unwrap();
     assert!(matches!(lock.dry_run(&slot).await.unwrap(), Verdict::Done(_)));
+
+    replica(&calendar, lock, &cron("10 * * * *"), 100, false).await;
+    calendar.sleep_to(700).await;
+    let (_, verdict) = lock.ticker(&cron("10 * * * *")).dry_run().await.unwrap();
+    assert_eq!(verdict.to_string(), "attempt 1 is due");
 }
 
 /// Runs one replica until the second `until`, and returns the second at which each run started. If `fails` is set,
@@ -236,6 +244,148 @@ async fn another_time_zone_of_a_replica_is_an_edit() {
         (Some("Asia/Kolkata"), Some(Next::At(at(2400))))
     );
     assert_eq!(replica(&calendar, &locks[0], &moved, 2500, false).await, [2400]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_machine_in_another_time_zone_is_refused_unless_its_schedule_differs_too() {
+    for (rule, is_refused) in [("10 * * * *", true), ("10 */1 * * *", false)] {
+        let (calendar, locks) = replicas(1);
+        complete(calendar.start(&locks[0], &cron("10 * * * *"), 600).await).await;
+        calendar.skip_to(2400);
+        let slot = cron(rule).in_time_zone("Asia/Kolkata").unwrap().slot_at(at(2400)).unwrap();
+        let errors = [locks[0].dry_run(&slot).await.err(), locks[0].once(&slot).await.err()];
+        assert_eq!(
+            errors.map(|it| it.map(|it| it.kind())),
+            [is_refused.then_some(ErrorKind::InvalidInput); 2]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_in_the_old_or_a_forgotten_time_zone_does_not_run_the_job_twice() {
+    let moved = cron("10 * * * *").in_time_zone("Asia/Kathmandu").unwrap();
+    // The second replica uses the zone of this machine, which the tests set to UTC.
+    for (schedule, begins) in [(cron("10 * * * *"), 0), (Schedule::cron("10 * * * *").unwrap(), 2000)] {
+        let (log, _default) = Log::start(tracing::Level::ERROR);
+        let (calendar, locks) = replicas(2);
+        let run = async |lock, schedule, begins| {
+            calendar.sleep_to(begins).await;
+            replica(&calendar, lock, schedule, 2 * HOUR, false).await
+        };
+        let (other, new) = tokio::join!(run(&locks[0], &schedule, begins), run(&locks[1], &moved, 700));
+        assert_eq!((other.iter().find(|start| **start > 700), new), (None, vec![1500, HOUR + 1500]));
+        assert!(log.text().contains("could not start the job"), "{}", log.text());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_history_shows_what_is_due_after_an_edit() {
+    for (fails, edited_at, rule, next, attempt) in [
+        (true, 800, "10,40 * * * *", 2400, Some(2)),
+        (true, 800, "40 * * * *", 2400, None),
+        (false, HOUR + 800, "10,40 * * * *", HOUR + 600, None),
+        (false, HOUR + 800, "40 * * * *", HOUR + 2400, None),
+    ] {
+        let (calendar, locks) = replicas(1);
+        replica(&calendar, &locks[0], &cron("10 * * * *"), 700, fails).await;
+        calendar.sleep_to(edited_at).await;
+        let _ = timeout(secs(1), locks[0].ticker(&cron(rule)).next()).await;
+        let (history, past) = history_and_past_times(&locks[0]).await.unwrap();
+        assert_eq!(
+            (history.next, history.attempt_of_new_replica),
+            (Some(Next::At(at(next))), attempt),
+            "{rule}"
+        );
+        let since = if next == HOUR + 600 { next } else { edited_at };
+        assert_eq!(past, Some(at(since)..at(next)), "{rule}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_returns_a_slot_that_nobody_starts_only_once_and_after_a_reset_only_once_per_check() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *").with_retry_after(secs(5)));
+    let mut next = async || (ticker.next().await.unwrap(), calendar.second());
+    due(&locks[0], &next().await.0).await.complete().await.unwrap();
+    assert_eq!([next().await.1, next().await.1], [HOUR + 600, 2 * HOUR + 600]);
+    locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
+    assert_eq!([next().await.1, next().await.1], [2 * HOUR + 600, 2 * HOUR + 610]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_reports_each_time_that_nobody_has_started_and_no_other() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (calendar, locks) = replicas(2);
+    let (schedule, count) =
+        (cron("1-4 * * * *").with_max_attempts(1), |text| log.text().matches(text).count());
+    calendar.repeat(&locks, &schedule, |_| Some(125));
+    calendar.sleep_to(HOUR).await;
+    assert_eq!(
+        [count("00:01:00Z"), count("the job has missed 2027-07-05T00:02:00Z: the previous")],
+        [0, 1],
+        "{}",
+        log.text()
+    );
+
+    let busy = locks[0].acquire().await.unwrap();
+    calendar.sleep_to(HOUR + 190).await;
+    assert_eq!(
+        count("not started for 2027-07-05T01:01:00Z: the lock was not available"),
+        2,
+        "{}",
+        log.text()
+    );
+    drop(busy);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_says_why_it_does_not_retry() {
+    let schedule = cron("10 * * * *");
+    for (schedule, why) in [
+        (schedule.clone().with_max_attempts(1), "its attempts (1) are used up"),
+        (schedule.with_retry_after(secs(HOUR)), "it has failed, and its next time comes before"),
+    ] {
+        let (log, _default) = Log::start(tracing::Level::WARN);
+        let (calendar, locks) = replicas(1);
+        for (until, starts) in [(700, 1), (800, 0)] {
+            assert_eq!(replica(&calendar, &locks[0], &schedule, until, true).await.len(), starts);
+        }
+        assert!(
+            log.text().contains(&format!("not retried for 2027-07-05T00:10:00Z: {why}")),
+            "{}",
+            log.text()
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_that_cannot_be_read_stops_the_job_unless_the_user_may_not_read_it() {
+    for fault in [Injection::Refuse, Injection::Deny] {
+        let world = World::new();
+        let ((lock, script), slot) = (Calendar::new(&world).replica(&world), Slot::key("v1").unwrap());
+        lock.pause(None).await.unwrap();
+        // Each call reads the job's progress and its history before the pause.
+        let fail_third_read =
+            || [Injection::Pass, Injection::Pass, fault].map(|it| script.next(RequestKind::Read, it));
+        fail_third_read();
+        assert_eq!(lock.dry_run(&slot).await.ok(), (fault == Injection::Deny).then_some(Verdict::Due(1)));
+        fail_third_read();
+        let once = lock.begin(lock.acquire().await.unwrap(), &slot).await;
+        assert_eq!(matches!(once, Ok(Once::Due(_))), fault == Injection::Deny, "{once:?}");
+        assert_eq!(lock.history().await.unwrap().ignores_pauses, fault == Injection::Deny);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ordinary_runs_log_no_warning() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (_, locks) = replicas(1);
+    for slot in [Slot::key("v1"), Slot::between(at(0), at(HOUR))].map(Result::unwrap) {
+        due(&locks[0], &slot).await.fail(Outcome::Failed(None)).await.unwrap();
+        due(&locks[0], &slot).await.complete().await.unwrap();
+        assert!(matches!(locks[0].once(&slot).await.unwrap(), Once::Done(_)));
+    }
+    assert_eq!(log.text(), "");
 }
 
 #[tokio::test(start_paused = true)]
@@ -308,7 +458,7 @@ async fn a_refusal_at_startup_is_an_error_unless_the_ticker_is_told_to_retry() {
     let calendar = Calendar::new(&world);
     let ((lock, script), schedule) = (calendar.replica(&world), cron("10 * * * *"));
     script.always(RequestKind::Read, Injection::Deny);
-    assert_eq!(lock.ticker(&schedule).next().await.unwrap_err().kind(), lock_core::ErrorKind::Denied);
+    assert_eq!(lock.ticker(&schedule).next().await.unwrap_err().kind(), ErrorKind::Denied);
     let mut ticker = lock.ticker(&schedule).with_retry_after_refusal(secs(30));
     let allow = async {
         calendar.sleep_to(610).await;

@@ -6,7 +6,7 @@ use lock_core::{
     __private::job_list,
     ErrorKind, Lock, Locks, Name,
     backend::{Backend, Clock},
-    recipes::{Once, Skip, Slot},
+    recipes::{Once, Skip, Slot, stable_hash},
 };
 
 use crate::{
@@ -103,12 +103,14 @@ async fn a_job_stays_paused_and_listed_for_years() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn jobs_with_the_longest_names_are_paused_separately() {
-    let (_, _, locks, _) = start();
-    for length in [240, 241, 255] {
-        let [paused, other] = ["a", "b"].map(|end| locks.lock("x".repeat(length - 1) + end).unwrap());
-        paused.pause(None).await.unwrap();
-        assert!(other.resume().await.unwrap().is_none() && paused.resume().await.unwrap().is_some());
+async fn a_pause_is_stored_where_other_releases_look_for_it() {
+    let (_, server, locks, _) = start();
+    for length in [20, 240, 241, 255] {
+        let job = "x".repeat(length);
+        locks.lock(&job).unwrap().pause(None).await.unwrap();
+        let stem = if length <= 240 { job } else { format!("{job:.200}.{:016x}", stable_hash(&job)) };
+        let lock = Name::new(stem + ".polylock-pause").unwrap();
+        assert!(server.read_record(&lock, "pause").await.unwrap().is_some(), "{length}");
     }
 }
 

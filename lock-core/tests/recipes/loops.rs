@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     calendar::Calendar,
     support::{
-        World,
+        Log, World,
         faulty::{Injection, RequestKind, Script},
         secs,
     },
@@ -43,7 +43,7 @@ impl Drop for PanicsOnDrop {
 
 #[tokio::test(start_paused = true)]
 async fn repeat_survives_every_failure_of_the_work() {
-    let world = World::new();
+    let (world, (log, _default)) = (World::new(), Log::start(tracing::Level::ERROR));
     let (options, clock) = (World::options().with_max_hold(secs(20)), Arc::new(Calendar::new(&world)));
     let lock = Locks::with_clock(world.store, options, clock).unwrap().lock("report").unwrap();
     sleep(MINUTE / 2).await;
@@ -69,6 +69,9 @@ async fn repeat_survives_every_failure_of_the_work() {
     let outcomes: Vec<_> = lock.history().await.unwrap().runs.iter().rev().map(|run| run.outcome).collect();
     assert_eq!(outcomes[..4], [Outcome::Failed(None); 4]);
     assert_eq!(outcomes[4..], [Outcome::Lost, Outcome::Done]);
+    for cause in ["panicked: in the closure", "panicked: in the future", "an error", "the lock was lost"] {
+        assert!(log.text().contains(cause), "{}", log.text());
+    }
 }
 
 #[tokio::test(start_paused = true)]

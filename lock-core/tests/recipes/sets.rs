@@ -170,6 +170,23 @@ async fn a_pool_returns_its_only_free_lock_with_the_chosen_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pool_waits_until_its_timeout_with_or_without_the_gate() {
+    for (freed_after, is_behind_a_waiter) in [(9, false), (9, true), (11, false), (11, true)] {
+        let world = World::new();
+        let [holder, first, any] = [(); 3].map(|()| world.client().0.lock_any(NAMES).unwrap());
+        for _ in NAMES {
+            let guard = holder.acquire().await.unwrap();
+            tokio::spawn(async move { (sleep(secs(freed_after)).await, drop(guard)) });
+        }
+        let _first = is_behind_a_waiter.then(|| tokio::spawn(async move { first.acquire().await }));
+        sleep(millis(1)).await;
+        let began = Instant::now() - millis(1);
+        let guard = any.acquire_within(secs(10)).await.unwrap();
+        assert_eq!((guard.is_some(), began.elapsed().as_secs()), (freed_after < 10, freed_after.min(10)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_tasks_of_a_scope_share_a_lock_that_they_wait_for_while_other_names_come_and_go() {
     let world = World::new();
     let (scope, busy) = (world.client().0.scope(), hold(&world.client().0, "a").await);

@@ -500,6 +500,12 @@ mod tests {
         assert_eq!(history.runs.len(), History::MAX_RUNS);
         let short_rule = HistoryRecord { introduced: None, rule: Some("@daily".into()), ..history.clone() };
         assert_eq!(parse(&short_rule.encode()).unwrap(), short_rule);
+        for length in 1..=Slot::MAX_KEY_LEN {
+            let other =
+                HistoryRecord { introduced: None, time_zone: Some("x".repeat(length)), ..history.clone() };
+            let (text, whole) = (other.encode(), other.to_string());
+            assert!(text.len() <= Record::MAX_LEN && text.lines().zip(whole.lines()).all(|(a, b)| a == b));
+        }
         history.runs.truncate(History::MAX_RUNS - 2);
         assert_eq!(parse(&text).unwrap(), history);
     }
@@ -526,5 +532,27 @@ mod tests {
             runs,
             [("old:2", Outcome::Done, None), ("a:1", Outcome::Done, Some(Duration::from_millis(200)))]
         );
+    }
+
+    #[test]
+    fn a_completion_by_a_release_without_a_history_is_not_taken_for_another_run() {
+        let [start, done, end] = [2000, 2700, 3000].map(WallTime::from_millis);
+        let mut progress = Progress::default();
+        progress.complete(&Slot::of_times(start, end), "old:2", done);
+        for (lines, is_added, next_slot) in [
+            ("next 3000\nrun 2100 - running 1 9 a:1 2000", true, Some(end)),
+            ("next 3000\nrun 2800 50 failed 1 9 old:2 2000", true, Some(end)),
+            ("next 2000\nrun 1100 - running 1 9 old:2 1000", true, None),
+            ("next 1000\nrun 100 50 done 1 9 a:1 0", true, None),
+            ("run 2600 50 failed 1 9 a:1 =v1", true, None),
+            ("run 2800 50 failed 1 9 a:1 =v1", false, None),
+        ] {
+            let mut history = parse(&format!("{FORMAT}\n{lines}")).unwrap();
+            let earlier = history.runs.clone();
+            history.catch_up(&progress);
+            assert_eq!(history.runs[usize::from(is_added)..], earlier, "{lines}");
+            assert_eq!((history.is_done, history.next_slot), (is_added, next_slot), "{lines}");
+            assert_eq!(history.last_done, progress.last_completion());
+        }
     }
 }

@@ -307,6 +307,8 @@ mod tests {
         assert!(slot.time_left_to_start().unwrap() > hour);
         assert_eq!(Slot::tolerance(Duration::from_secs(60)), Duration::from_secs(6));
         assert_eq!(Slot::tolerance(hour), Duration::from_secs(30));
+        let early = Duration::from_secs(30);
+        assert_eq!(Slot::period_at(hour, slot.start - early, early).unwrap(), slot);
     }
 
     #[test]
@@ -316,5 +318,8 @@ mod tests {
         assert!(Slot::every(Duration::from_millis(999)).is_err());
         assert!(Slot::every(Slot::MAX_PERIOD + Duration::from_secs(1)).is_err());
         assert!(Slot::key("").is_err() && Slot::key("x".repeat(251)).is_err() && Slot::key("a\n").is_err());
+        assert!(
+            Slot::every(Duration::from_secs(31 * 24 * 3600)).is_ok() && Slot::key("x".repeat(250)).is_ok()
+        );
     }
 }

@@ -225,6 +225,9 @@ fn the_extensions_of_earlier_releases_keep_their_times() {
         ("0 0 1-7 * +mon", [4, 1]),
         ("0 0 20/10 * *", [20, 30]),
         ("0 0 * * sat-sun", [2, 3]),
+        ("0 0 ? * mon", [4, 11]),
+        ("0 0 /10 * *", [1, 11]),
+        ("30 0 0 2,3 * *", [2, 3]),
         ("@WEEKLY", [3, 10]),
     ] {
         let schedule = Schedule::cron(expression).unwrap().in_time_zone("UTC").unwrap();
@@ -241,6 +244,11 @@ fn an_error_names_the_field_and_its_range() {
         ("0 9 * * 8", "the day of the week is \"8\", but must be from 0 to 7, or sun to sat"),
         ("0 22-6 * * *", "write 22-23,0-6"),
         ("0 9 * * fri-mon", "write 5-6,0-1"),
+        ("0 9 * * 7-1", "write 7-7,0-1"),
+        ("0 6-5 * * *", "write 6-23,0-5"),
+        ("? 9 * * *", "the minute is \"?\""),
+        ("0 9 * l *", "the month is \"l\""),
+        ("@reboot", "expected one of @hourly"),
         ("*/0 * * * *", "the step of the minute"),
         ("0~30 * * * *", "is random"),
         ("30", "put it in quotes"),
@@ -253,7 +261,10 @@ fn an_error_names_the_field_and_its_range() {
 #[test]
 fn what_is_no_schedule_or_zone_is_refused() {
     for bad in ["", "daily", "61 * * * *", "0 0 30 2 *", "@reboot", "0 0 0 * * * 2027", "ä ä ä ä ä"] {
-        assert!(Schedule::cron(bad).is_err(), "{bad}");
+        assert!(Schedule::cron(bad).is_err() && Schedule::validate(bad).is_err(), "{bad}");
+    }
+    for (bytes, is_valid) in [(250, true), (251, false), (252, false)] {
+        assert_eq!(Schedule::validate(&format!("{:0>bytes$}", "0 * * * *")).is_ok(), is_valid, "{bytes}");
     }
     assert!(Schedule::every(2 * DAY).is_err() && Schedule::every(Duration::ZERO).is_err());
     for bad in ["", "Europe/Berln", "Etc/Unknown"] {

@@ -86,3 +86,20 @@ pub(super) fn split(zone: &TimeZone, period: &Slot) -> Option<WallTime> {
     let (at, end) = (WallTime::from_millis(change.timestamp().as_millisecond().cast_unsigned()), period.end?);
     (at < end && !shift.is_zero() && shift < end.since(period.start)).then(|| at.max(end - shift))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_files_that_are_too_large_or_endless_are_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("zone");
+        assert!(check_file(directory.path()).is_ok() && check_file(&file).is_ok());
+        for size in [256 * 1024, 256 * 1024 + 1] {
+            fs::write(&file, vec![0; size]).unwrap();
+            assert_eq!(check_file(&file).is_ok(), size == 256 * 1024);
+        }
+        assert_eq!(check_file(Path::new("/dev/zero")).is_err(), cfg!(unix));
+    }
+}
