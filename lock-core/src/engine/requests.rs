@@ -207,7 +207,7 @@ impl Requests {
                 timeout = (timeout * 2).min(self.timeout * MAX_RELEASE_TIMEOUTS);
             }
             if place != ReleaseIn::Caller {
-                self.flow.release_ended(answer.is_ok());
+                self.flow.release_ended(!answer.as_ref().is_err_and(crate::Error::is_worth_retrying));
             }
             let error = match answer {
                 // After a retry, report the claim as removed even if it was absent, because an earlier attempt has most

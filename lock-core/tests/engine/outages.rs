@@ -134,6 +134,20 @@ async fn the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them() 
     assert_eq!(world.store.lock_count(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn releases_stop_taking_turns_when_an_outage_ends_in_a_permanent_refusal() {
+    let (locks, script) = World::new().client_with(Options::default());
+    script.always(RequestKind::Acquire, Injection::LoseReply);
+    script.always(RequestKind::Release, Injection::Refuse);
+    for number in 0..60 {
+        locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+    }
+    sleep(secs(1)).await;
+    script.always(RequestKind::Release, Injection::Deny);
+    sleep(secs(2)).await;
+    assert_eq!(locks.statistics().releasing, 0);
+}
+
 /// Only one shard of a cluster may be down, so its failures must not keep the other shards' claims from being released.
 #[tokio::test(start_paused = true)]
 async fn failed_releases_are_repeated_immediately_if_they_are_few_or_the_server_has_answered_since() {

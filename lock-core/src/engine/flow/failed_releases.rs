@@ -27,13 +27,13 @@ impl FailedReleases {
         *series = Some((earlier + 1, now));
     }
 
-    pub(super) fn succeeded(&self) {
+    pub(super) fn answered(&self) {
         if self.series.lock().take().is_some() {
             self.recovered.notify_waiters();
         }
     }
 
-    /// Resolves when a release succeeds after others have failed.
+    /// Resolves when a release is answered after others have failed.
     pub(super) fn recovered(&self) -> Notified<'_> {
         self.recovered.notified()
     }

@@ -202,10 +202,10 @@ impl Flow {
             }
     }
 
-    /// Notes whether the server has answered a background release.
+    /// Notes whether the server has answered a background release. A permanent refusal counts as an answer.
     pub(crate) fn release_ended(&self, is_answered: bool) {
         match is_answered {
-            true => self.failed_releases.succeeded(),
+            true => self.failed_releases.answered(),
             false => self.failed_releases.failed(self.clock.now(), self.last_answer()),
         }
     }
