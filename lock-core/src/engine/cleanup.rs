@@ -96,9 +96,9 @@ impl Cleanup {
     ) -> Arc<Self> {
         let (queue, queued) = mpsc::unbounded_channel();
         let pending = requests.flow.pending.clone();
-        let (shutdown, running) = Shutdown::watch(&requests, pending.clone(), &application, background);
+        let (shutdown, running) = Shutdown::watch(&requests, &application, background);
         let releaser = Releaser { requests, application, shutdown: shutdown.clone() };
-        let releasing = release_all(releaser, tasks.clone(), queued, pending.clone());
+        let releasing = release_all(releaser, tasks.clone(), queued);
         background.spawn(async move {
             releasing.await;
             drop(running);
@@ -183,16 +183,11 @@ struct Releaser {
 
 /// Spawns a release for each queued claim. Closes the backend once [`Cleanup`] has been dropped and all releases have
 /// finished.
-async fn release_all(
-    releaser: Releaser,
-    tasks: TaskTracker,
-    mut queue: UnboundedReceiver<ToRelease>,
-    pending: Arc<BackgroundReleases>,
-) {
+async fn release_all(releaser: Releaser, tasks: TaskTracker, mut queue: UnboundedReceiver<ToRelease>) {
     while let Some(claim) = queue.recv().await {
         tasks.spawn(releaser.clone().release(claim));
     }
-    pending.none().await;
+    releaser.requests.flow.pending.none().await;
     releaser.requests.close().await;
 }
 

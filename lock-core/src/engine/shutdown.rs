@@ -61,13 +61,12 @@ impl Shutdown {
     /// Watches the application's runtime until the returned guard is dropped.
     pub(crate) fn watch(
         requests: &Arc<Requests>,
-        pending: Arc<BackgroundReleases>,
         application: &Handle,
         background: &Handle,
     ) -> (Arc<Self>, DropGuard) {
         let shutdown = Arc::new(Self {
             requests: Arc::downgrade(requests),
-            pending,
+            pending: requests.flow.pending.clone(),
             background: requests.thread.as_ref().map(|thread| thread.runtime().clone()),
             application: application.id(),
             since: OnceLock::new(),

@@ -166,11 +166,14 @@ impl BackgroundRelease {
 
     /// Stops counting this release towards the limits on cancelled claims.
     pub(crate) fn make_room(&self) {
-        let Names { pending, cancelled: total, .. } = &mut *self.all.names.lock();
-        let Some(Releases { cancelled, .. }) = pending.get_mut(&self.name) else { return };
+        let mut names = self.all.names.lock();
+        let Some(Releases { cancelled, .. }) = names.pending.get_mut(&self.name) else { return };
         if cancelled.remove(&self.number) {
-            *total -= 1;
-            if *total + 1 == MAX_CANCELLED || cancelled.len() + 1 == MAX_CANCELLED_PER_NAME {
+            let was_at_limit =
+                cancelled.len() + 1 == MAX_CANCELLED_PER_NAME || names.cancelled == MAX_CANCELLED;
+            names.cancelled -= 1;
+            drop(names);
+            if was_at_limit {
                 self.all.below_limit.notify_waiters();
             }
         }
