@@ -141,10 +141,14 @@ async fn a_waiter_that_moves_from_queue_to_queue_leaves_no_lock_out() {
     let mut guards = hold_all(&any(&holder, 36)).await;
     // With this ttl, a waiter queues for only 32 locks at once.
     let pool = any(&world.client_with(World::options().with_ttl(millis(300))).0, 36);
-    for _ in 0..100 {
-        let waiting = start_waiting(pool.clone()).await;
+    for round in 0..120 {
+        let pool = pool.clone();
+        let waiting = tokio::spawn(async move {
+            if round % 2 == 0 { pool.acquire().await.ok() } else { pool.acquire_within(TTL).await.unwrap() }
+        });
+        sleep(millis(10)).await;
         guards.remove(0).release().await.unwrap();
-        let name = timeout(secs(1), waiting).await.unwrap().unwrap().name().clone();
+        let name = timeout(secs(1), waiting).await.unwrap().unwrap().unwrap().name().clone();
         guards.push(holder.lock(name).unwrap().acquire().await.unwrap());
     }
 }

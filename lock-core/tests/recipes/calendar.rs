@@ -18,25 +18,35 @@ pub(crate) const DAY: u64 = 24 * HOUR;
 
 /// Paused time that begins on a Monday at midnight.
 #[derive(Clone, Debug)]
-pub(crate) struct Calendar(PausedClock, Moment);
+pub(crate) struct Calendar {
+    clock: PausedClock,
+    began: Moment,
+    /// The time of day that this clock showed when it began.
+    start: SystemTime,
+}
 
 impl Clock for Calendar {
     fn now(&self) -> Moment {
-        self.0.now()
+        self.clock.now()
     }
 
     fn sleep_until(&self, deadline: Moment) -> Sleep {
-        self.0.sleep_until(deadline)
+        self.clock.sleep_until(deadline)
     }
 
     fn wall_time(&self) -> SystemTime {
-        at(0) + self.now().saturating_since(self.1)
+        self.start + self.now().saturating_since(self.began)
     }
 }
 
 impl Calendar {
     pub(crate) fn new(world: &World) -> Self {
-        Self(world.clock.clone(), world.clock.now())
+        Self { clock: world.clock.clone(), began: world.clock.now(), start: at(0) }
+    }
+
+    /// Returns a wrong clock, which is this many seconds ahead.
+    pub(crate) fn ahead(&self, seconds: u64) -> Self {
+        Self { start: at(seconds), ..self.clone() }
     }
 
     pub(crate) fn replica(&self, world: &World) -> (Lock, Script) {
@@ -46,12 +56,12 @@ impl Calendar {
     }
 
     pub(crate) fn second(&self) -> u64 {
-        self.now().saturating_since(self.1).as_secs()
+        self.now().saturating_since(self.began).as_secs()
     }
 
     /// Advances the clock to this second, as if the machine had been suspended.
     pub(crate) fn skip_to(&self, second: u64) {
-        self.0.suspend(secs(second - self.second()));
+        self.clock.suspend(secs(second - self.second()));
     }
 }
 

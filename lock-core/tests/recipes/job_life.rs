@@ -248,11 +248,16 @@ async fn another_time_zone_of_a_replica_is_an_edit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_machine_in_another_time_zone_is_refused_unless_its_schedule_differs_too() {
-    for (rule, is_refused) in [("10 * * * *", true), ("10 */1 * * *", false)] {
+    let daily = Schedule::every(secs(DAY)).unwrap().in_time_zone("UTC").unwrap();
+    for (first, second, is_refused) in [
+        (cron("10 * * * *"), cron("10 * * * *"), true),
+        (cron("10 * * * *"), cron("10 */1 * * *"), false),
+        (daily.clone(), daily, true),
+    ] {
         let (calendar, locks) = replicas(1);
-        complete(calendar.start(&locks[0], &cron("10 * * * *"), 600).await).await;
+        complete(calendar.start(&locks[0], &first, 600).await).await;
         calendar.skip_to(2400);
-        let slot = cron(rule).in_time_zone("Asia/Kolkata").unwrap().slot_at(at(2400)).unwrap();
+        let slot = second.in_time_zone("Asia/Kolkata").unwrap().slot_at(at(2400)).unwrap();
         let errors = [locks[0].dry_run(&slot).await.err(), locks[0].once(&slot).await.err()];
         assert_eq!(
             errors.map(|it| it.map(|it| it.kind())),
@@ -310,6 +315,39 @@ async fn a_ticker_returns_a_slot_that_nobody_starts_only_once_and_after_a_reset_
     assert_eq!([next().await.1, next().await.1], [HOUR + 600, 2 * HOUR + 600]);
     locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
     assert_eq!([next().await.1, next().await.1], [2 * HOUR + 600, 2 * HOUR + 610]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_returns_its_slot_again_if_it_is_told_to_retry() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *"));
+    let slot = ticker.next().await.unwrap();
+    ticker.retry();
+    assert_eq!((ticker.next().await.unwrap(), calendar.second()), (slot, 601));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_removes_all_that_a_machine_with_a_wrong_clock_has_recorded() {
+    let (world, schedule) = (World::new(), cron("@hourly"));
+    let calendar = Calendar::new(&world);
+    let (lock, wrong) = (calendar.replica(&world).0, calendar.ahead(365 * DAY));
+    complete(wrong.start(&wrong.replica(&world).0, &schedule, 0).await).await;
+    let slot = schedule.slot_at(at(0)).unwrap();
+    assert_eq!(lock.once(&slot).await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    lock.acquire().await.unwrap().reset_slots().await.unwrap();
+    let history = lock.history().await.unwrap();
+    assert_eq!((history.last_done, history.next), (None, Some(Next::Attempt { number: 1, of: None })));
+    complete(lock.once(&slot).await.unwrap()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_outlasts_a_failed_first_read_unless_the_failure_is_permanent() {
+    let world = World::new();
+    let ((lock, script), slot) = (Calendar::new(&world).replica(&world), Slot::key("v1").unwrap());
+    script.next(RequestKind::Read, Injection::Deny);
+    assert_eq!(lock.once(&slot).await.unwrap_err().kind(), ErrorKind::Denied);
+    script.next(RequestKind::Read, Injection::Refuse);
+    complete(lock.once(&slot).await.unwrap()).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -145,6 +145,17 @@ async fn a_job_enters_and_leaves_the_page_in_which_other_releases_look_for_it() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_name_keeps_its_shard() {
+    let (calendar, server, locks, _) = start();
+    write(&server, ("polylock.jobs", "jobs/more"), "0").await;
+    for (name, shard) in [("backup", 10), ("report", 15), ("orders/42", 4)] {
+        due(&locks.lock(name).unwrap(), &this_hour(&calendar)).await.complete().await.unwrap();
+        let lock = Name::new(format!("polylock.jobs/{shard}")).unwrap();
+        assert!(server.read_record(&lock, "jobs/0").await.unwrap().unwrap().value.ends_with(name.as_bytes()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn keyed_jobs_leave_room_for_scheduled_jobs_and_a_full_list_says_so() {
     for (pages, is_keyed, has_room) in
         [(31, true, true), (32, true, false), (39, false, true), (40, false, false)]
