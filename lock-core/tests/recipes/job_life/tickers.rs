@@ -1,0 +1,88 @@
+//! Tests which slots a ticker returns.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_dry_run_changes_nothing() {
+    let (calendar, locks) = replicas(1);
+    let (lock, slot) = (&locks[0], Slot::key("v1").unwrap());
+    assert_eq!(lock.dry_run(&slot).await.unwrap(), Verdict::Due(1));
+    sleep(secs(5)).await;
+    let (_, verdict) = lock.ticker(&cron("@daily")).dry_run().await.unwrap();
+    assert_eq!(verdict, Verdict::Skipped(Skip::NewSchedule(at(5))));
+    assert_eq!(lock.history().await.unwrap(), Default::default());
+    due(lock, &slot).await.complete().await.unwrap();
+    assert!(matches!(lock.dry_run(&slot).await.unwrap(), Verdict::Done(_)));
+
+    replica(&calendar, lock, &cron("10 * * * *"), 100, false).await;
+    calendar.sleep_to(700).await;
+    let (_, verdict) = lock.ticker(&cron("10 * * * *")).dry_run().await.unwrap();
+    assert_eq!(verdict.to_string(), "attempt 1 is due");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_returns_a_slot_that_nobody_starts_only_once_and_after_a_reset_only_once_per_check() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *").with_retry_after(secs(5)));
+    let mut next = async || (ticker.next().await.unwrap(), calendar.second());
+    due(&locks[0], &next().await.0).await.complete().await.unwrap();
+    assert_eq!([next().await.1, next().await.1], [HOUR + 600, 2 * HOUR + 600]);
+    locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
+    assert_eq!([next().await.1, next().await.1], [2 * HOUR + 600, 2 * HOUR + 610]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_returns_its_slot_again_if_it_is_told_to_retry() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *"));
+    let slot = ticker.next().await.unwrap();
+    ticker.retry();
+    assert_eq!((ticker.next().await.unwrap(), calendar.second()), (slot, 601));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_login_is_retried_within_its_slot() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let world = World::new();
+    let calendar = Calendar::new(&world);
+    let (lock, script) = calendar.replica(&world);
+    let starts = calendar.repeat(&[lock], &cron("10 * * * *"), |_| Some(0));
+    calendar.sleep_to(500).await;
+    script.always(RequestKind::Acquire, Injection::Deny);
+    calendar.sleep_to(695).await;
+    script.heal();
+    calendar.sleep_to(HOUR).await;
+    assert_eq!(*starts.lock(), [700]);
+    assert_eq!(log.text().matches("permission denied").count(), 1, "{}", log.text());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_at_startup_is_an_error_unless_the_ticker_is_told_to_retry() {
+    let world = World::new();
+    let calendar = Calendar::new(&world);
+    let ((lock, script), schedule) = (calendar.replica(&world), cron("10 * * * *"));
+    script.always(RequestKind::Read, Injection::Deny);
+    assert_eq!(lock.ticker(&schedule).next().await.unwrap_err().kind(), ErrorKind::Denied);
+    let mut ticker = lock.ticker(&schedule).with_retry_after_refusal(secs(30));
+    let allow = async {
+        calendar.sleep_to(610).await;
+        script.heal();
+    };
+    let slot = tokio::join!(ticker.next(), allow).0.unwrap();
+    assert_eq!((slot.start(), calendar.second()), (Some(at(600)), 630));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_time_starts_only_within_the_catch_up_limit() {
+    let (log, _default) = Log::start(tracing::Level::WARN);
+    let (calendar, locks) = replicas(1);
+    let schedule = cron("10 * * * *").with_catch_up(secs(60));
+    for (second, starts) in [(1, 0), (660, 1), (HOUR + 661, 0)] {
+        calendar.sleep_to(second).await;
+        assert_eq!(replica(&calendar, &locks[0], &schedule, second + 50, false).await.len(), starts);
+    }
+    assert!(log.text().contains("01:10:00Z: it is more than 1m late"), "{}", log.text());
+    assert_eq!(locks[0].history().await.unwrap().next, Some(Next::At(at(2 * HOUR + 600))));
+    locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
+    assert_eq!(replica(&calendar, &locks[0], &schedule, 2 * HOUR, false).await, [HOUR + 711]);
+}
