@@ -194,8 +194,9 @@ class Locks:
             attempts: How often the job may start for one scheduled time or key. After that, calls raise
                 `TooManyAttempts`. Default: no limit.
             retry_after: How long all workers wait after a failure. The delay doubles with each attempt.
-            wait: How long to wait for another worker's run before raising `Busy`. By default there is no
-                limit, but an outage of one `ttl` raises `Unavailable`.
+            wait: How long to wait for another worker's run before raising `Busy`. By default, a job with
+                `per` or `schedule` waits until the following slot ends. A job with a key has no limit, but an
+                outage of one `ttl` raises `Unavailable`.
             ttl: Overrides the `ttl` of `connect`.
             max_hold: Overrides the `max_hold` of `connect`.
             listed: Pass `False` if every order or user has its own job name. The call then never reads or
