@@ -48,9 +48,9 @@ const AFTER_THROTTLING: u32 = 4;
 /// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long other throttled requests are not retried after one has used up its retries, unless a request succeeds.
-/// Their backlog would otherwise keep the store at its limit when it recovers.
-const WITHOUT_RETRIES: Duration = Duration::from_secs(2);
+/// How long other throttled requests get at most one retry after one has used up its retries, unless a request
+/// succeeds. Their backlog would otherwise keep the store at its limit when it recovers.
+const WITH_FEW_RETRIES: Duration = Duration::from_secs(2);
 
 /// How many times [`Objects::retrying`] retries a request. The retries span about three seconds.
 const AFTER_FAILURE: u32 = 5;
@@ -66,7 +66,7 @@ pub(crate) struct Objects {
     thread: Arc<BackgroundThread>,
     requests: Arc<Semaphore>,
     is_failing: Arc<AtomicBool>,
-    no_retries_until: Arc<Mutex<Option<Moment>>>,
+    few_retries_until: Arc<Mutex<Option<Moment>>>,
     is_retrying: bool,
     timeout: Option<Duration>,
 }
@@ -99,7 +99,7 @@ impl Objects {
             thread: BackgroundThread::shared()?,
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             is_failing: Arc::default(),
-            no_retries_until: Arc::default(),
+            few_retries_until: Arc::default(),
             is_retrying: false,
             timeout: None,
         })
@@ -215,7 +215,7 @@ impl Objects {
             let mut cause = match self.run(action, request()).await? {
                 Ok(answer) => {
                     self.is_failing.store(false, Relaxed);
-                    *self.no_retries_until.lock() = None;
+                    *self.few_retries_until.lock() = None;
                     self.context.logins.accepted(&self.context.place);
                     return Ok(answer);
                 }
@@ -247,7 +247,7 @@ impl Objects {
                     tokio::time::sleep(pause).await
                 }
                 _ if is_throttled => {
-                    *self.no_retries_until.lock() = Some(Moment::now() + WITHOUT_RETRIES);
+                    *self.few_retries_until.lock() = Some(Moment::now() + WITH_FEW_RETRIES);
                     return Err(with_retry_after(error, THROTTLED_PAUSE));
                 }
                 _ => return Err(error),
@@ -270,19 +270,23 @@ impl Objects {
         is_throttled: bool,
         repeated: u32,
     ) -> Option<Duration> {
+        let jittered = |pause: Duration| pause.mul_f64(0.75 + random_part() / 2.0);
         let most = if self.is_retrying && is_temporary(cause) {
             AFTER_FAILURE
         } else if is_throttled {
             // A throttled request had no effect, so even a write to a lock is safe to retry.
-            let is_lasting = self.no_retries_until.lock().is_some_and(|until| Moment::now() < until);
-            if is_lasting { 0 } else { AFTER_THROTTLING }
+            if self.few_retries_until.lock().is_some_and(|until| Moment::now() < until) {
+                // Retry once after a long pause. A caller that failed at once would only send its next request.
+                return (repeated == 0 && !Retries::current().by_engine).then(|| jittered(THROTTLED_PAUSE));
+            }
+            AFTER_THROTTLING
         } else {
             // MinIO silently closes the connection after a conflict. An application's own HTTP client still sends its
             // next request on that connection, so retry immediately where that is safe.
             let may_repeat = self.is_retrying || action != Action::Write;
             return (self.built.is_none() && may_repeat && repeated < 2).then_some(Duration::ZERO);
         };
-        (repeated < most).then(|| (FIRST_PAUSE * 2_u32.pow(repeated)).mul_f64(0.75 + random_part() / 2.0))
+        (repeated < most).then(|| jittered(FIRST_PAUSE * 2_u32.pow(repeated)))
     }
 
     async fn run<T: Send + 'static>(

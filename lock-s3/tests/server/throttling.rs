@@ -15,6 +15,7 @@ use lock_core::{
     backend::Backend,
     recipes::{Once, Slot},
 };
+use tokio::task::JoinSet;
 
 use crate::support::{LONG, assert_says, claim, connect, probed, refusal, relay, stub};
 
@@ -47,7 +48,7 @@ async fn lasting_throttling_makes_a_waiter_pause() {
     assert!(retry_after(&error).is_some());
 }
 
-/// Only the first try repeats its read, and none needs a release, which would be repeated for a whole lease.
+/// Only the first try uses all of its retries, and none needs a release, which would be repeated for a whole lease.
 #[tokio::test]
 async fn failed_tries_and_short_waits_do_not_flood_a_throttling_store() {
     const TRIES: usize = 60;
@@ -61,17 +62,38 @@ async fn failed_tries_and_short_waits_do_not_flood_a_throttling_store() {
     });
     let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
     let locks = Locks::with_options(connect(&url).await.unwrap(), options).unwrap();
-    for number in 0..TRIES {
+    let ask = |number: usize| {
         let lock = locks.lock(number.to_string()).unwrap();
-        let answer = match number % 2 {
-            0 => lock.try_acquire().await,
-            _ => lock.acquire_within(Duration::from_nanos(1)).await,
-        };
-        assert_says(&answer.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
-    }
+        async move {
+            let answer = match number % 2 {
+                0 => lock.try_acquire().await,
+                _ => lock.acquire_within(Duration::from_nanos(1)).await,
+            };
+            assert_says(&answer.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
+        }
+    };
+    ask(0).await;
+    (1..TRIES).map(ask).collect::<JoinSet<_>>().join_all().await;
     until("the releases", || locks.statistics().releasing == 0).await;
     let requests = requests.load(SeqCst);
-    assert!(requests < 2 * TRIES && locks.statistics().release.errors == 0, "{requests} requests");
+    assert!(requests < 3 * TRIES && locks.statistics().release.errors == 0, "{requests} requests");
+}
+
+/// Tries that failed at once would make a pool of workers fail its whole queue during a short spell of throttling.
+#[tokio::test]
+async fn a_try_is_still_repeated_once_while_throttling_lasts() {
+    let (server, refusals) = (Minio::start().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let left = refusals.clone();
+    let rule = move |_: &str| {
+        left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).ok().map(|_| refusal(503, "SlowDown"))
+    };
+    let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
+    let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
+    let lock = Locks::with_options(backend, options).unwrap().lock("a").unwrap();
+    refusals.store(6, SeqCst);
+    assert_says(&lock.try_acquire().await.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
+    assert_eq!(refusals.load(SeqCst), 1);
+    assert!(lock.try_acquire().await.unwrap().is_some());
 }
 
 /// Under a rate limit, reads that are retried at two levels would leave no capacity for the writes.
