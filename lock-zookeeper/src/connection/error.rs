@@ -28,9 +28,7 @@ pub(crate) fn from_driver(error: &DriverError) -> Error {
     let kind = match error {
         DriverError::NoAuth | DriverError::AuthFailed | DriverError::InvalidAcl => ErrorKind::Denied,
         DriverError::NoChildrenForEphemerals => ErrorKind::ForeignData,
-        DriverError::Unimplemented | DriverError::UnexpectedErrorCode(EPHEMERAL_ON_LOCAL_SESSION) => {
-            ErrorKind::Unsupported
-        }
+        DriverError::Unimplemented => ErrorKind::Unsupported,
         DriverError::BadArguments(_) => ErrorKind::InvalidInput,
         _ => ErrorKind::Unavailable,
     };
@@ -116,7 +114,6 @@ mod tests {
             (DriverError::InvalidAcl, ErrorKind::Denied),
             (DriverError::NoChildrenForEphemerals, ErrorKind::ForeignData),
             (DriverError::Unimplemented, ErrorKind::Unsupported),
-            (DriverError::UnexpectedErrorCode(-120), ErrorKind::Unsupported),
         ] {
             let translated = from_driver(&error);
             assert_eq!((translated.kind(), translated.is_transient()), (kind, false), "{error}");
@@ -134,6 +131,8 @@ mod tests {
             DriverError::SessionMoved,
             DriverError::Throttled,
             DriverError::UnexpectedErrorCode(-12),
+            // Only one member may have local sessions, so the next connection can succeed.
+            DriverError::UnexpectedErrorCode(-120),
             DriverError::UnexpectedErrorCode(-122),
         ] {
             assert!(from_driver(&error).is_transient(), "{error}");
