@@ -87,6 +87,15 @@ async fn a_start_with_a_timeout_waits_only_for_a_retry_within_it_and_notices_a_r
     };
     complete(tokio::join!(start(2000), reset).0.unwrap()).await;
     assert_eq!(calendar.second(), 105);
+
+    // The wait for the retry and the wait for the lock share one timeout.
+    lock.acquire().await.unwrap().reset_key("v1").await.unwrap();
+    due(lock, &slot).await.fail(Outcome::Failed(None)).await.unwrap();
+    let (once, _busy) = tokio::join!(start(2000), async {
+        calendar.sleep_to(200).await;
+        lock.acquire().await.unwrap()
+    });
+    assert_eq!((once.is_none(), calendar.second()), (true, 2105));
 }
 
 /// The history shortens all these keys to the same text.
