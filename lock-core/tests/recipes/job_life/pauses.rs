@@ -73,3 +73,25 @@ async fn a_forced_run_of_a_done_key_that_a_pause_stops_adds_no_run_to_the_histor
     assert!(matches!(lock.once(&key.again()).await.unwrap(), Once::Skipped(Skip::Paused(_))));
     assert_eq!(lock.history().await.unwrap().runs.len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_start_that_refreshes_an_old_pause_does_not_undo_a_resume() {
+    let world = World::new();
+    let calendar = Calendar::new(&world);
+    let [(lock, script), (operator, _)] = [(); 2].map(|()| calendar.replica(&world));
+    operator.pause(None).await.unwrap();
+    calendar.skip_to(8 * DAY);
+    // The job is resumed while the answer to the third read, that of the pause, is on its way.
+    for injection in [Injection::Pass, Injection::Pass, Injection::HangAfter] {
+        script.next(RequestKind::Read, injection);
+    }
+    let resume = async {
+        sleep(secs(1)).await;
+        operator.resume().await.unwrap().unwrap();
+        script.heal();
+    };
+    let slot = Slot::key("v1").unwrap();
+    let once = tokio::join!(lock.begin(lock.acquire().await.unwrap(), &slot), resume).0.unwrap();
+    assert!(matches!(once, Once::Skipped(Skip::Paused(_))), "{once:?}");
+    assert_eq!(lock.dry_run(&slot).await.unwrap(), Verdict::Due(1));
+}
