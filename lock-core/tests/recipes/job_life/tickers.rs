@@ -1,5 +1,7 @@
 //! Tests which slots a ticker returns.
 
+use tokio_util::sync::CancellationToken;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -38,6 +40,25 @@ async fn a_ticker_returns_its_slot_again_if_it_is_told_to_retry() {
     let slot = ticker.next().await.unwrap();
     ticker.retry();
     assert_eq!((ticker.next().await.unwrap(), calendar.second()), (slot, 601));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_lets_a_job_that_has_its_lock_begin_unless_the_server_hangs() {
+    for (delay, begins) in [(secs(1) / 2, true), (secs(2), false)] {
+        let world = World::new();
+        let (lock, script) = Calendar::new(&world).replica(&world);
+        let (mut ticker, stop) = (lock.ticker(&cron("10 * * * *")), CancellationToken::new());
+        let slot = ticker.next().await.unwrap();
+        script.next(RequestKind::Write, Injection::HangAfter);
+        let stop_meanwhile = async {
+            sleep(secs(1) / 10).await;
+            stop.cancel();
+            sleep(delay).await;
+            script.heal();
+        };
+        let job = tokio::join!(ticker.start(&slot, &stop), stop_meanwhile).0.unwrap();
+        assert_eq!(job.is_some(), begins, "{delay:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
