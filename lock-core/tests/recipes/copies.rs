@@ -5,7 +5,7 @@ use std::time::Duration;
 use lock_core::{
     ErrorKind, Lock, Locks, Name,
     memory::Memory,
-    recipes::{Outcome, Slot, Verdict},
+    recipes::{Once, Outcome, Slot, Verdict},
 };
 use tokio::time::sleep;
 
@@ -124,6 +124,20 @@ async fn nothing_is_copied_while_either_lock_is_busy() {
         assert_eq!(job.copy_to(&clients[1], secs(5)).await.unwrap(), None);
         assert!(!is_done(&clients[1], "report", &today()).await);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_includes_a_key_that_was_completed_while_it_waited_for_the_lock() {
+    let [source, target] = servers().map(|server| server.client());
+    let (job, slot) = (source.lock("report").unwrap(), Slot::key("v1").unwrap());
+    let guard = job.acquire().await.unwrap();
+    let run = async {
+        sleep(secs(1)).await;
+        let Once::Due(run) = job.begin(guard, &slot).await.unwrap() else { panic!("the job is not due") };
+        run.complete().await.unwrap();
+    };
+    tokio::join!(job.copy_to(&target, HOUR), run).0.unwrap().unwrap();
+    assert!(is_done(&target, "report", &slot).await);
 }
 
 #[tokio::test(start_paused = true)]
