@@ -145,6 +145,18 @@ async fn a_job_enters_and_leaves_the_page_in_which_other_releases_look_for_it() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_job_that_has_moved_to_a_shard_is_forgotten_in_both_places() {
+    let (calendar, server, locks, job) = start();
+    due(&job, &this_hour(&calendar)).await.complete().await.unwrap();
+    write(&server, ("polylock.jobs", "jobs/more"), "0").await;
+    calendar.skip_to(8 * DAY);
+    due(&job, &this_hour(&calendar)).await.complete().await.unwrap();
+    assert!(server.read_record(&Name::new(SHARD).unwrap(), "jobs/0").await.unwrap().is_some());
+    assert!(job.forget(&job.acquire().await.unwrap()).await.unwrap());
+    assert_eq!(locks.jobs().await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_name_keeps_its_shard() {
     let (calendar, server, locks, _) = start();
     write(&server, ("polylock.jobs", "jobs/more"), "0").await;
