@@ -80,6 +80,8 @@ async fn waiters_are_served_in_order_by_whichever_lock_is_released() {
     for _ in 0..4 {
         waiting.push(start_waiting(any(&world.client().0, 4)).await);
     }
+    // Only the first waiter queues for the locks themselves. The others wait at the gate.
+    assert_eq!(any(&world.client().0, 4).choices()[0].status().await.unwrap().waiting.len(), 1);
     let mut served = Vec::new();
     for waiter in waiting {
         let released = guards.pop().unwrap();
