@@ -194,6 +194,9 @@ async fn a_repeated_copy_keeps_the_record_that_has_changed_and_reports_a_conflic
     let error = source.copy_to(&to, HOUR).await.unwrap_err();
     assert_eq!((error.kind(), &*copied().await), (lock_core::ErrorKind::ForeignData, "line 9500"));
     assert!(target.completion(&slot).await.unwrap().is_some(), "the job is copied all the same");
-    write(&source, "line 9500").await;
-    source.copy_to(&to, HOUR).await.unwrap().unwrap();
+    for value in ["line 9500", "line 9900"] {
+        write(&source, value).await;
+        source.copy_to(&to, HOUR).await.unwrap().unwrap();
+        assert_eq!(copied().await, value);
+    }
 }
