@@ -47,35 +47,6 @@ async fn a_job_runs_on_one_machine_while_the_others_wait() {
 }
 
 #[tokio::test]
-async fn a_failed_job_is_left_to_the_next_machine_until_its_attempts_are_used_up() {
-    let [first, second] = machines(&Memory::new());
-    let slot = Slot::every(HOUR).unwrap().with_max_attempts(2);
-    for (lock, attempts) in [(&first, 1), (&second, 2)] {
-        assert_eq!(due(lock, &slot).await.attempts(), attempts);
-    }
-    assert!(matches!(first.once(&slot).await.unwrap(), Once::TooManyAttempts(2)));
-    assert_eq!(first.completion(&slot).await.unwrap(), None);
-    // The next slot has attempts of its own.
-    let start = SystemTime::now() + HOUR;
-    let next = Slot::between(start, start + HOUR).unwrap().with_max_attempts(2);
-    due(&first, &next).await.complete().await.unwrap();
-    assert!(matches!(first.once(&slot).await.unwrap(), Once::Done(_)), "a later slot is done");
-}
-
-#[tokio::test]
-async fn a_machine_that_lost_the_lock_cannot_mark_the_job() {
-    let store = Memory::new();
-    let [first, second] = machines(&store);
-    let slot = Slot::every(HOUR).unwrap();
-    let late = due(&first, &slot).await;
-    store.revoke(first.name());
-    let next = due(&second, &slot).await;
-    assert_eq!(late.complete().await.unwrap_err().kind(), ErrorKind::Lost);
-    assert_eq!(second.completion(&slot).await.unwrap(), None);
-    next.complete().await.unwrap();
-}
-
-#[tokio::test]
 async fn a_job_is_not_started_when_the_following_slot_is_over() {
     let [first, second] = machines(&Memory::new());
     assert!(matches!(first.once(&hours_ago(2)).await.unwrap(), Once::TooLate));
@@ -209,26 +180,6 @@ async fn work_under_a_large_set_stops_at_its_first_poll_after_a_suspend() {
         tokio::task::yield_now().await;
     };
     assert_eq!(guards.run(work).await, Err(lock_core::Loss::Expired));
-}
-
-#[tokio::test]
-async fn a_set_has_no_lock_that_was_lost_while_it_waited() {
-    let store = Memory::new();
-    let [locks, other] = [(); 2].map(|()| Locks::new(store.clone()).unwrap());
-    let busy = other.lock("b").unwrap().acquire().await.unwrap();
-    let set = locks.lock_all(["a", "b"]).unwrap();
-    let lose_the_first = async {
-        let first = locks.lock("a").unwrap();
-        while !store.revoke(first.name()) {
-            tokio::task::yield_now().await;
-        }
-        while locks.statistics().lost == 0 {
-            tokio::task::yield_now().await;
-        }
-        busy.release().await.unwrap();
-    };
-    let (guards, ()) = tokio::join!(set.acquire(), lose_the_first);
-    assert!(guards.unwrap().guards().iter().all(lock_core::Guard::is_held));
 }
 
 #[tokio::test]

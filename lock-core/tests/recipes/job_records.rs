@@ -1,16 +1,20 @@
 //! Tests that a job's records keep what they are given, and that damaged ones cause neither a panic nor a hang.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use lock_core::{
     Lock, Locks, Name,
-    backend::{Backend, Clock},
+    backend::Backend,
     recipes::{Once, Outcome, Schedule, Slot},
 };
 use proptest::{option, prelude::*, sample::select};
 use tokio::{runtime::Builder, time::timeout};
 
 use crate::{
+    calendar::{Calendar, at},
     generated::{
         Seeds,
         encodings::{claim, name_text},
@@ -72,9 +76,14 @@ fn slots(now: SystemTime) -> [Slot; 2] {
     [schedule().slot_at(now).unwrap(), Slot::key("k").unwrap().with_retry_after(millis(1))]
 }
 
+/// Returns a client whose clock begins at a fixed time, so that a seed always damages the same text.
+fn client(world: &World) -> Locks {
+    Locks::with_clock(world.store.clone(), World::options(), Arc::new(Calendar::new(world))).unwrap()
+}
+
 /// Returns the records of a job that has succeeded, failed and been paused.
 async fn intact_records(world: World) -> Vec<String> {
-    let (lock, now) = (world.client().0.lock("job").unwrap(), world.clock.wall_time());
+    let (lock, now) = (client(&world).lock("job").unwrap(), at(0));
     let yesterday = schedule().slot_at(now - secs(20 * 3600)).unwrap();
     due(&lock, &yesterday).await.complete().await.unwrap();
     for slot in slots(now) {
@@ -103,9 +112,8 @@ fn damaged_records_cause_no_panic_or_hang(seeds: Seeds) {
                 )
                 .await;
             }
-            let (locks, _) = world.client();
-            use_in_every_way(&locks, &locks.lock("job").unwrap(), &slots(world.clock.wall_time())[slot])
-                .await;
+            let locks = client(&world);
+            use_in_every_way(&locks, &locks.lock("job").unwrap(), &slots(at(0))[slot]).await;
         });
     });
 }

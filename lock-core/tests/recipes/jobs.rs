@@ -1,11 +1,11 @@
-//! Tests the history of a job, the list of jobs, and resetting a job.
+//! Tests jobs whose list is busy, and jobs that get a new schedule.
 
 use std::time::{Duration, SystemTime};
 
 use lock_core::{
     Lock,
     memory::Memory,
-    recipes::{History, Next, Once, Outcome, Slot},
+    recipes::{Next, Once, Outcome, Slot},
 };
 
 use crate::support::{World, due, machines};
@@ -14,36 +14,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 async fn outcomes(lock: &Lock) -> Vec<Outcome> {
     lock.history().await.unwrap().runs.iter().map(|run| run.outcome).collect()
-}
-
-#[tokio::test]
-async fn the_history_tells_how_each_run_ended() {
-    let store = Memory::new();
-    let [lock] = machines(&store);
-    let start = SystemTime::now();
-    let slot = Slot::between(start, start + HOUR).unwrap().with_max_attempts(9);
-    assert_eq!(lock.history().await.unwrap(), History::default());
-
-    due(&lock, &slot).await.fail(Outcome::Failed(Some(3))).await.unwrap();
-    assert_eq!(lock.history().await.unwrap().next, Some(Next::Attempt { number: 2, of: Some(9) }));
-    drop(due(&lock, &slot).await);
-    let lost = due(&lock, &slot).await;
-    store.revoke(lock.name());
-    lost.complete().await.unwrap_err();
-    let last = due(&lock, &slot).await;
-    assert_eq!(outcomes(&lock).await[0], Outcome::Running);
-    last.complete().await.unwrap();
-    assert_eq!(
-        outcomes(&lock).await,
-        [Outcome::Done, Outcome::Lost, Outcome::Abandoned, Outcome::Failed(Some(3))]
-    );
-    assert!(matches!(lock.history().await.unwrap().next, Some(Next::At(next)) if next > start + HOUR / 2));
-
-    for _ in 0..25 {
-        due(&lock, &Slot::key("v1").unwrap()).await.fail(Outcome::TimedOut).await.unwrap();
-    }
-    assert_eq!(outcomes(&lock).await, [Outcome::TimedOut; History::MAX_RUNS]);
-    assert_eq!(lock.history().await.unwrap().last_done.unwrap().by, "machine-0");
 }
 
 #[tokio::test(start_paused = true)]

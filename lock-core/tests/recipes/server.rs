@@ -33,7 +33,7 @@ pub(crate) struct State {
     /// The error with which the server refuses to raise its tokens.
     pub(crate) raise_error: Option<ErrorKind>,
     pub(crate) scans: usize,
-    pub(crate) writes: usize,
+    writes: usize,
     /// Each record's key in the store, and the time of its last write. The store cannot delete a record, so one that
     /// has expired gets a new key.
     records: HashMap<(Name, String), (String, Moment)>,

@@ -5,13 +5,11 @@ use std::time::SystemTime;
 use lock_core::recipes::{Schedule, Slot};
 use proptest::{option, prelude::*, sample::select};
 
+pub(crate) use crate::calendar::{DAY, HOUR};
 use crate::{calendar::at, support::secs};
 
 /// A second of the tests' [calendar](at).
 pub(crate) type Time = u64;
-
-pub(crate) const HOUR: u64 = 3600;
-pub(crate) const DAY: u64 = 24 * HOUR;
 
 pub(crate) fn second(time: SystemTime) -> Time {
     time.duration_since(at(0)).unwrap().as_secs()

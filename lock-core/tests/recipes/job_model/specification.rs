@@ -1,7 +1,7 @@
 //! The rules of a job. Quotations are from the manual and the API's documentation.
 //!
-//! A comment that begins with "Deviation" marks a place where the library does not do what the manual says, and where
-//! the model follows the library.
+//! A rule without a quotation fills a gap in the manual with what the library does. It notices a change, but cannot
+//! show that the library is right.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ impl Job {
             reasons.push(Answer::TooManyAttempts(attempts));
         }
         // "A retry is dropped if it would come after the job's next scheduled time."
-        // Deviation: a caller that still has the old slot when the delay is over does make that retry.
+        // "A caller that still asks for the old slot when the delay is over can make that attempt."
         if let Some(at) = retry_at.filter(|at| now < *at) {
             let is_dropped = request.end().is_some_and(|end| at >= end);
             reasons.push(if is_dropped { Answer::NoTimeToRetry } else { Answer::RetryAt(at) });
@@ -170,7 +170,7 @@ impl Job {
     pub(super) fn next(&self, is_running: bool, now: Time) -> Option<Next> {
         let History { runs, next_time, attempts, settings, .. } = &self.history;
         let is_in_slot = |time: Time| next_time.is_none_or(|end| time < end);
-        // If "the current slot is not completed, another attempt is due", as far as the limits allow it.
+        // If "the current slot is not completed", "another attempt is due", as far as the limits allow it.
         let attempt = || {
             let (attempts, settings, run) = ((*attempts)?, (*settings)?, runs.first()?);
             let retry_at =

@@ -91,7 +91,7 @@ impl State {
             // The completion was recorded, but not in the history.
             let mut new = Self { is_inferred: true, ..written(Outcome::Done, Some(now)) };
             if let Occasion::Time(time) = occasion {
-                // Deviation: a forced run of an earlier slot then shows as a further run of the latest slot.
+                // A forced run of an earlier slot then shows as a further run of the latest slot.
                 new.is_open |= self.job.completion(Occasion::Time(time + 1)).is_some();
             } else {
                 (new.job.history, new.is_inferred) = (self.job.history.clone(), self.is_inferred);

@@ -26,7 +26,7 @@ impl Timeline {
         require(settings.timetable.has(time / SECOND), "its time is not in the schedule")?;
         require(time <= now, "it starts early")?;
         require(now <= alive.end + slack, "its replica was stopped")?;
-        // After missed times, "polylock runs the job for the most recent missed time only".
+        // After missed times, polylock "runs the job for the most recent missed time only".
         // A replica that has waited for the lock runs the time that it waited for, for one more slot.
         let end = next_time(settings.timetable, time);
         let has_waited = (!is_calm || self.is_running(now - PROMPT..now - 1)) && alive.start < end;
@@ -95,8 +95,8 @@ impl Timeline {
         })
     }
 
-    /// Checks that "if the server answers and a replica is alive, every scheduled time is run, or is skipped for a
-    /// reason that the manual names". Returns the reason why this replica has not been expected to start a run by
+    /// Checks that if the server answers and a replica is alive, every scheduled time is run, or is skipped for a
+    /// reason that the manual names. Returns the reason why this replica has not been expected to start a run by
     /// `now`.
     pub(super) fn check_waiting(&self, replica: usize, now: Millis) -> Result<&'static str, &'static str> {
         let (settings, alive) = &self.replicas[replica];
