@@ -35,10 +35,10 @@ const SHORT_KEY: usize = 32;
 /// | [`plan`](Self::plan) | The job becomes known. | | the slot's end |
 /// | [`start`](Self::start) | A run starts. | whether the slot is already complete | the slot's end, unless the run is outside a repeating job's schedule |
 /// | [`complete`](Self::complete), [`detach`](Self::detach) | A run completes its slot. | `true` | |
-/// | [`catch_up`](Self::catch_up) | A completion is missing from the history. | `true` | cleared if an unknown run has reached it |
+/// | [`catch_up`](Self::catch_up) | A completion is missing from the history, and no key has run since. | `true` | cleared if the run is missing too, and its slot is not earlier |
 /// | [`pass_over`](Self::pass_over) | A slot is skipped. | `true` | the slot's end |
 /// | [`keep_unfinished`](Self::keep_unfinished) | A new schedule includes the unfinished slot. | | the slot's end |
-/// | [`reset`](Self::reset) | The job is reset. | `false` | cleared if it came from a clock that is ahead |
+/// | [`reset`](Self::reset) | The key or the times of the latest run are reset. | `false` | cleared if it came from a clock that is ahead |
 /// | [`retire`](Self::retire) | A repeating job is forgotten. | `true` | cleared |
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HistoryRecord {
@@ -271,7 +271,7 @@ impl HistoryRecord {
         (self.last_done, self.is_done) = (Some(Completion { by, at }), true);
     }
 
-    /// Like [`catch_up`](Self::catch_up), with the progress of this slot. That of a key has no times to add.
+    /// Like [`catch_up`](Self::catch_up), with the progress of this slot. Does nothing for a key.
     pub(crate) fn catch_up_for(&mut self, slot: &Slot, progress: &Progress) {
         if slot.end.is_some() {
             self.catch_up(progress);
