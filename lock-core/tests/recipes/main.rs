@@ -17,6 +17,7 @@ mod job_model;
 mod job_records;
 mod jobs;
 mod loops;
+mod overlaps;
 mod repeat_model;
 mod schedules;
 mod server;

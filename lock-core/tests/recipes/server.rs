@@ -16,7 +16,10 @@ use lock_core::{
 
 use crate::{
     calendar::Calendar,
-    support::{TTL, World},
+    support::{
+        TTL, World,
+        faulty::{Faulty, Script},
+    },
 };
 
 /// A server that deletes each record after [`Record::LIFETIME`], finds records by a scan, and sends no notifications
@@ -47,6 +50,12 @@ impl Server {
 
     pub(crate) fn client(&self) -> Locks {
         Locks::with_clock(self.clone(), World::options(), Arc::new(self.calendar.clone())).unwrap()
+    }
+
+    /// Returns a client with this label, and the script that injects faults into its requests.
+    pub(crate) fn faulty_client(&self, label: &str) -> (Locks, Script) {
+        let ((backend, script), options) = (Faulty::new(self.clone()), World::options().with_label(label));
+        (Locks::with_clock(backend, options, Arc::new(self.calendar.clone())).unwrap(), script)
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
