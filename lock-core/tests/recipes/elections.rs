@@ -8,7 +8,7 @@ use lock_core::{
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    calendar::Calendar,
+    calendar::{Calendar, DAY, HOUR},
     server::Server,
     support::{
         TTL, World,
@@ -105,4 +105,36 @@ async fn a_leader_restores_its_latest_address_within_a_ttl_and_a_polling_observe
     server.lose_records();
     assert_eq!(observer.next().await.unwrap(), None);
     assert_eq!(address(timeout(TTL + secs(2), observer.next()).await.unwrap()).unwrap(), "moved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_is_notified_of_a_change_that_happens_while_it_reads() {
+    let world = World::new();
+    let ((election, _), (follower, script)) = (candidate(&world), candidate(&world));
+    let (mut observer, leadership) = (follower.observe(), election.campaign("one").await.unwrap());
+    observer.next().await.unwrap();
+    script.next(RequestKind::Read, Injection::HangAfter);
+    let proclaim = async {
+        sleep(millis(1)).await;
+        leadership.proclaim("moved").await.unwrap();
+        script.heal();
+    };
+    let seen = tokio::join!(timeout(millis(10), observer.next()), proclaim).0;
+    assert_eq!(address(seen.expect("the observer waits for its next poll")).unwrap(), "moved");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_daily_rewrite_of_the_address_does_not_undo_a_newer_one() {
+    let world = World::new();
+    let (locks, script) = world.client_with(World::options().with_ttl(secs(HOUR)));
+    let election = Election::new(locks.lock("x").unwrap());
+    let leadership = election.campaign("one").await.unwrap();
+    sleep(secs(DAY - 1)).await;
+    script.next(RequestKind::Read, Injection::HangAfter);
+    sleep(secs(1) + millis(100)).await;
+    leadership.proclaim("moved").await.unwrap();
+    script.heal();
+    sleep(millis(1)).await;
+    assert_eq!(script.calls(RequestKind::Write), 3, "the leader has not tried to rewrite its address");
+    assert_eq!(address(election.leader().await).unwrap(), "moved");
 }
