@@ -25,7 +25,9 @@ async fn a_dry_run_changes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_ticker_returns_a_slot_that_nobody_starts_only_once_and_after_a_reset_only_once_per_check() {
     let (calendar, locks) = replicas(1);
-    let mut ticker = locks[0].ticker(&cron("10 * * * *").with_retry_after(secs(5)));
+    // The ticker checks every ten seconds even if the ttl is longer.
+    let lock = locks[0].clone().with_ttl(secs(60)).unwrap();
+    let mut ticker = lock.ticker(&cron("10 * * * *").with_retry_after(secs(5)));
     let mut next = async || (ticker.next().await.unwrap(), calendar.second());
     due(&locks[0], &next().await.0).await.complete().await.unwrap();
     assert_eq!([next().await.1, next().await.1], [HOUR + 600, 2 * HOUR + 600]);
