@@ -138,3 +138,18 @@ async fn a_copied_long_key_keeps_its_retry_delay_beside_a_key_with_more_attempts
     let verdict = target.lock("report").unwrap().dry_run(&long_key(1)).await.unwrap();
     assert_eq!(verdict, Verdict::Skipped(Skip::RetryAt(at(2000))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_part_of_a_period_that_a_clock_change_splits_has_its_own_attempts() {
+    let (calendar, locks) = replicas(1);
+    let schedule = Schedule::every(secs(4 * HOUR)).unwrap().in_time_zone("Europe/London").unwrap();
+    let schedule = schedule.with_max_attempts(1);
+    // The clocks go forward on this day, so a local timer fires at 00:00 and again at 03:00 UTC.
+    for second in [265 * DAY, 265 * DAY + 3 * HOUR] {
+        let once = calendar.start(&locks[0], &schedule, second).await;
+        assert!(matches!(once, Once::Due(_)), "{once:?}");
+        drop(once);
+        let once = calendar.start(&locks[0], &schedule, second + 1).await;
+        assert!(matches!(once, Once::TooManyAttempts(1)), "{once:?}");
+    }
+}
