@@ -115,6 +115,22 @@ async fn a_copy_raises_the_tokens_of_the_target_if_it_can() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_killed_run_stays_abandoned_on_a_target_that_issues_its_token_again() {
+    let [from, to] = servers();
+    to.state().raise_error = Some(ErrorKind::Unsupported);
+    let (job, target) = (from.client().lock("report").unwrap(), to.client());
+    for _ in 0..9 {
+        drop(due(&job, &today()).await);
+    }
+    let source_token = job.copy_to(&target, HOUR).await.unwrap().unwrap().source_token;
+    let job = target.lock("report").unwrap();
+    let running = due(&job, &today()).await;
+    assert!(running.fencing_token() < source_token);
+    let outcomes: Vec<_> = job.history().await.unwrap().runs.iter().map(|run| run.outcome).collect();
+    assert_eq!(outcomes[1..], [Outcome::Abandoned; 9]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn nothing_is_copied_while_either_lock_is_busy() {
     let clients = servers().map(|server| server.client());
     let job = clients[0].lock("report").unwrap();
