@@ -81,18 +81,44 @@ async fn a_refused_login_is_retried_within_its_slot() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refusal_at_startup_is_an_error_unless_the_ticker_is_told_to_retry() {
-    let world = World::new();
-    let calendar = Calendar::new(&world);
-    let ((lock, script), schedule) = (calendar.replica(&world), cron("10 * * * *"));
-    script.always(RequestKind::Read, Injection::Deny);
-    assert_eq!(lock.ticker(&schedule).next().await.unwrap_err().kind(), ErrorKind::Denied);
-    let mut ticker = lock.ticker(&schedule).with_retry_after_refusal(secs(30));
-    let allow = async {
-        calendar.sleep_to(610).await;
-        script.heal();
-    };
-    let slot = tokio::join!(ticker.next(), allow).0.unwrap();
-    assert_eq!((slot.start(), calendar.second()), (Some(at(600)), 630));
+    for request in [RequestKind::Read, RequestKind::Acquire, RequestKind::Write] {
+        // The longer delay ends with its slot.
+        for (delay, time, second) in [(30, 600, 630), (2 * HOUR, HOUR + 600, HOUR + 600)] {
+            let world = World::new();
+            let calendar = Calendar::new(&world);
+            let ((lock, script), schedule) = (calendar.replica(&world), cron("10 * * * *"));
+            script.always(request, Injection::Deny);
+            assert_eq!(lock.ticker(&schedule).next().await.unwrap_err().kind(), ErrorKind::Denied);
+            let mut ticker = lock.ticker(&schedule).with_retry_after_refusal(secs(delay));
+            let allow = async {
+                calendar.sleep_to(610).await;
+                script.heal();
+            };
+            let slot = tokio::join!(ticker.next(), allow).0.unwrap();
+            assert_eq!((slot.start(), calendar.second()), (Some(at(time)), second), "{request:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_way_to_start_a_job_waits_for_its_lock_until_the_following_slot_ends() {
+    for (way, freed_at) in (0..3).flat_map(|way| [(way, 179), (way, 181)]) {
+        let (calendar, locks) = replicas(1);
+        let (lock, mut ticker) = (&locks[0], locks[0].ticker(&cron("* * * * *")));
+        ticker.next().await.unwrap();
+        let (slot, busy) = (ticker.next().await.unwrap(), lock.acquire().await.unwrap());
+        tokio::spawn(async move { (sleep(secs(freed_at - 60)).await, drop(busy)) });
+        let acquire = |left: Option<_>| lock.acquire_within(left.unwrap());
+        let is_due = match way {
+            0 => matches!(lock.once(&slot).await.unwrap(), Once::Due(_)),
+            1 => matches!(
+                lock.once_with(&slot, Some(secs(HOUR)), acquire).await.unwrap().unwrap(),
+                Once::Due(_)
+            ),
+            _ => ticker.start(&slot, &CancellationToken::new()).await.unwrap().is_some(),
+        };
+        assert_eq!((is_due, calendar.second()), (freed_at < 180, freed_at.min(180)), "way {way}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
