@@ -118,6 +118,24 @@ fn damaged_records_cause_no_panic_or_hang(seeds: Seeds) {
     });
 }
 
+#[test]
+fn a_record_of_a_newer_release_is_never_overwritten_and_stops_the_job_only_if_it_decides_about_runs() {
+    let intact = on_paused_time(intact_records);
+    for ((name, key), text) in RECORDS.into_iter().zip(intact) {
+        on_paused_time(async |world| {
+            let (locks, newer) = (client(&world), text.replacen(" 1", " 2", 1));
+            let (job, slot) = (locks.lock("job").unwrap(), &slots(at(0))[usize::from(key == "once/k")]);
+            write(&world.store, (name, key), &newer).await;
+            let may_run = matches!(key, "runs" | "jobs/0");
+            assert_eq!(job.dry_run(slot).await.is_ok(), may_run, "{key}");
+            assert_eq!(matches!(job.once(slot).await, Ok(Once::Due(_))), may_run, "{key}");
+            use_in_every_way(&locks, &job, slot).await;
+            let record = world.store.read_record(&Name::new(name).unwrap(), key).await.unwrap().unwrap();
+            assert_eq!(String::from_utf8(record.value).unwrap(), newer);
+        });
+    }
+}
+
 /// Ignores every error, because refusing a damaged record is correct.
 async fn use_in_every_way(locks: &Locks, job: &Lock, slot: &Slot) {
     if let Ok(history) = job.history().await {
