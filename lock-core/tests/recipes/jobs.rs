@@ -8,7 +8,10 @@ use lock_core::{
     recipes::{Next, Once, Outcome, Slot},
 };
 
-use crate::support::{World, due, machines};
+use crate::{
+    calendar::Calendar,
+    support::{World, due, machines, secs},
+};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -29,13 +32,23 @@ async fn a_job_runs_while_the_list_is_busy_and_is_listed_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_job_that_was_not_interrupted_waits_for_the_list() {
+async fn a_job_that_was_not_interrupted_waits_for_the_list_after_it_has_recorded_its_end() {
     let (locks, _) = World::new().client();
     let _busy = locks.lock("polylock.jobs").unwrap().acquire().await.unwrap();
-    for (outcome, seconds) in [(Outcome::Interrupted, 0), (Outcome::TimedOut, 60)] {
-        let job = due(&locks.lock("report").unwrap(), &Slot::key("v1").unwrap()).await;
+    for (outcome, seconds) in [(Outcome::Interrupted, 0), (Outcome::TimedOut, 60), (Outcome::Done, 60)] {
+        let lock = locks.lock("report").unwrap();
+        let job = due(&lock, &Slot::key("v1").unwrap()).await;
         let began = tokio::time::Instant::now();
-        job.fail(outcome).await.unwrap();
+        let end = async {
+            match outcome {
+                Outcome::Done => job.complete().await.unwrap(),
+                outcome => drop(job.fail(outcome).await.unwrap()),
+            }
+        };
+        tokio::join!(end, async {
+            let _free = lock.acquire_within(Duration::from_millis(1)).await.unwrap().unwrap();
+            assert_eq!(outcomes(&lock).await[0], outcome);
+        });
         assert_eq!(began.elapsed().as_secs(), seconds);
     }
 }
@@ -57,13 +70,24 @@ async fn an_unlisted_job_runs_once_and_does_not_wait_for_the_list() {
     assert_eq!(locks.jobs().await.unwrap(), []);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_duration_of_a_detached_run_leaves_out_its_wait_for_the_lock() {
+    let world = World::new();
+    let lock = Calendar::new(&world).replica(&world).0;
+    let detached = due(&lock, &Slot::key("v1").unwrap()).await.detach().await.unwrap();
+    let busy = lock.acquire().await.unwrap();
+    tokio::time::sleep(secs(7)).await;
+    let release = async { (tokio::time::sleep(secs(3)).await, drop(busy)) };
+    assert!(tokio::join!(detached.end(Outcome::Done), release).0);
+    assert_eq!(lock.history().await.unwrap().runs[0].took, Some(secs(7)));
+}
+
 mod schedules {
     use lock_core::recipes::Schedule;
     use tokio::sync::mpsc::unbounded_channel;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::calendar::Calendar;
 
     /// Returns a yearly schedule that is next due in half a year, so that no scheduled time arrives during a test.
     fn yearly() -> Schedule {
@@ -94,6 +118,16 @@ mod schedules {
         let next = lock.history().await.unwrap().next;
         assert_eq!(next, Some(Next::At(SystemTime::UNIX_EPOCH + HOUR * (24 * (4 + 7 * 3002) + 10))));
         assert_eq!(runs_on(15, 10).await, 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_list_does_not_delay_the_stop_of_a_repeating_job() {
+        let world = World::new();
+        let (calendar, schedule) = (Calendar::new(&world), Schedule::every(HOUR).unwrap());
+        let _busy = world.client().0.lock("polylock.jobs").unwrap().acquire().await.unwrap();
+        let (lock, stop) = (calendar.replica(&world).0, tokio::time::sleep(secs(20)));
+        lock.repeat(&schedule, stop, async |_| Ok::<_, String>(())).await.unwrap();
+        assert_eq!((outcomes(&lock).await, calendar.second()), (vec![Outcome::Done], 20));
     }
 
     #[tokio::test]
