@@ -92,6 +92,17 @@ async fn a_copy_brings_each_change_forward_and_undoes_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_run_for_an_earlier_slot_on_the_source_does_not_undo_the_slot_of_the_target() {
+    let [source, target] = servers().map(|server| server.client());
+    Change::Success.apply(&target.lock("report").unwrap()).await;
+    sleep(secs(1)).await;
+    let (job, yesterday) = (source.lock("report").unwrap(), Slot::between(at(0) - secs(DAY), at(0)).unwrap());
+    due(&job, &yesterday).await.complete().await.unwrap();
+    job.copy_to(&target, HOUR).await.unwrap().unwrap();
+    assert!(is_done(&target, "report", &today()).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_copy_raises_the_tokens_of_the_target_if_it_can() {
     for refusal in [None, Some(ErrorKind::Unsupported), Some(ErrorKind::Denied)] {
         let [from, to] = servers();
