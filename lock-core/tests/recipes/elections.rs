@@ -70,7 +70,8 @@ async fn an_observer_reports_each_change_once_and_at_once_even_if_only_the_term_
     let ((election, _), (follower, script)) = (candidate(&world), candidate(&world));
     let (mut observer, mut leadership) = (follower.observe(), election.campaign("one").await.unwrap());
     for _ in 0..2 {
-        assert_eq!(observer.next().await.unwrap().unwrap().token, leadership.fencing_token());
+        let leader = timeout(millis(1), observer.next()).await.unwrap();
+        assert_eq!(leader.unwrap().unwrap().token, leadership.fencing_token());
         let reads = script.calls(RequestKind::Read);
         assert!(timeout(TTL, observer.next()).await.is_err());
         assert!(script.calls(RequestKind::Read) <= reads + 4, "the observer polls");
@@ -98,10 +99,14 @@ async fn an_observer_notices_a_dead_leader_although_nobody_notifies_it() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_restores_its_latest_address_within_a_ttl_and_a_polling_observer_sees_it() {
     let server = Server::new(&Calendar::new(&World::new()));
-    let election = Election::new(server.client().lock("x").unwrap());
+    let (locks, script) = server.faulty_client("leader");
+    let election = Election::new(locks.lock("x").unwrap());
     let (mut observer, leadership) = (election.observe(), election.campaign("one").await.unwrap());
     leadership.proclaim("moved").await.unwrap();
     leadership.proclaim(&"x".repeat(Record::MAX_LEN + 1)).await.unwrap_err();
+    // A check that has failed is not the last one.
+    script.next(RequestKind::Read, Injection::Deny);
+    sleep(TTL + secs(1)).await;
     server.lose_records();
     assert_eq!(observer.next().await.unwrap(), None);
     assert_eq!(address(timeout(TTL + secs(2), observer.next()).await.unwrap()).unwrap(), "moved");

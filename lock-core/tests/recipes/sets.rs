@@ -144,6 +144,23 @@ async fn work_under_a_set_outlasts_many_leases_and_stops_when_any_lock_is_lost()
 }
 
 #[tokio::test(start_paused = true)]
+async fn work_under_a_set_stops_after_a_suspend_that_outlasts_only_one_of_its_leases() {
+    // The locks are acquired at different times, so they take turns at having the shorter lease.
+    for seconds in 0..4 {
+        let world = World::new();
+        let (set, busy) =
+            (world.client().0.lock_all(["a", "b"]).unwrap(), hold(&world.client().0, "b").await);
+        let set = tokio::join!(set.acquire(), async { (sleep(secs(2)).await, drop(busy)) }).0.unwrap();
+        sleep(secs(seconds)).await;
+        let work = async {
+            world.clock.suspend(set.guards().iter().map(Guard::remaining).min().unwrap() + millis(1));
+            tokio::task::yield_now().await;
+        };
+        assert_eq!(set.run(work).await, Err(Loss::Expired), "after {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pool_returns_its_only_free_lock_with_the_chosen_ttl() {
     for (way, count) in WAYS.into_iter().flat_map(|way| [(way, 2), (way, 70)]) {
         let world = World::new();
