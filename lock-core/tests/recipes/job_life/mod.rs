@@ -13,7 +13,7 @@ use lock_core::{
     ErrorKind, Lock, Locks,
     backend::{Clock, Mutex},
     memory::Memory,
-    recipes::{Next, Once, Outcome, Schedule, Skip, Slot, Verdict},
+    recipes::{Next, Once, Outcome, Schedule, Skip, Slot, Ticker, Verdict},
 };
 use tokio::time::{sleep, timeout};
 

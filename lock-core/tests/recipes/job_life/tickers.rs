@@ -135,3 +135,21 @@ async fn a_missed_time_starts_only_within_the_catch_up_limit() {
     locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
     assert_eq!(replica(&calendar, &locks[0], &schedule, 2 * HOUR, false).await, [HOUR + 711]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_that_is_cancelled_all_the_time_still_retries_and_notices_a_reset() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *"));
+    let next = async |ticker: &mut Ticker| loop {
+        if let Ok(slot) = timeout(secs(1) / 3, ticker.next()).await {
+            break slot.unwrap();
+        }
+        assert!(calendar.second() < 700, "the slot is lost");
+    };
+    next(&mut ticker).await;
+    ticker.retry();
+    due(&locks[0], &next(&mut ticker).await).await.complete().await.unwrap();
+    assert_eq!(calendar.second(), 601);
+    locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
+    assert_eq!((next(&mut ticker).await.start(), calendar.second()), (Some(at(600)), 611));
+}
