@@ -99,19 +99,36 @@ def test_the_first_block_that_ends_completes_a_job() -> None:
         assert [run.outcome for run in LOCKS.history("a").runs] == ["done"]
 
 
+class Wrapper:
+    """Enters and exits a lock by hand."""
+
+    def __init__(self, lock):
+        self.lock = lock
+
+    def __enter__(self):
+        return self.lock.__enter__()
+
+    def __exit__(self, *error):
+        return self.lock.__exit__(*error)
+
+    async def __aenter__(self):
+        return await self.lock.__aenter__()
+
+    async def __aexit__(self, *error):
+        return await self.lock.__aexit__(*error)
+
+
 @pytest.mark.parametrize("giver", ["with", "guard", "stack", "by hand"])
 @pytest.mark.parametrize("fails", [False, True])
 def test_the_receiver_keeps_the_lock_after_the_givers_block(giver: str, fails: bool, pool) -> None:
     lock = LOCKS.lock("a")
 
-    class Wrapper:
-        def __enter__(self):
-            return lock.__enter__()
-
-        def __exit__(self, *error):
-            return lock.__exit__(*error)
-
-    blocks = {"with": lambda: lock, "guard": lock.acquire, "stack": contextlib.ExitStack, "by hand": Wrapper}
+    blocks = {
+        "with": lambda: lock,
+        "guard": lock.acquire,
+        "stack": contextlib.ExitStack,
+        "by hand": lambda: Wrapper(lock),
+    }
     with contextlib.ExitStack() as later:
         with contextlib.suppress(OSError), blocks[giver]() as entered:
             guard = entered.enter_context(lock) if giver == "stack" else entered
@@ -217,22 +234,13 @@ def test_a_bare_call_of_enter_does_not_keep_the_lock(who: str, pool) -> None:
 def test_the_block_of_a_wrapper_keeps_the_lock_after_the_receivers_block(is_async: bool, pool) -> None:
     lock = LOCKS.lock("a")
 
-    class Wrapper:
-        def __enter__(self):
-            return lock.__enter__()
-
-        def __exit__(self, *error):
-            return lock.__exit__(*error)
-
-        async def __aenter__(self):
-            return await lock.__aenter__()
-
-        async def __aexit__(self, *error):
-            return await lock.__aexit__(*error)
-
     async def main() -> None:
         async with contextlib.AsyncExitStack() as stack:
-            guard = await stack.enter_async_context(Wrapper()) if is_async else stack.enter_context(Wrapper())
+            guard = (
+                await stack.enter_async_context(Wrapper(lock))
+                if is_async
+                else stack.enter_context(Wrapper(lock))
+            )
             with receiving(guard, pool) as finish:
                 finish()
             assert guard.held
