@@ -1,4 +1,8 @@
-use std::{fmt, time::Duration};
+#[cfg(test)]
+mod tests;
+mod text;
+
+use std::time::Duration;
 
 use tracing::warn;
 
@@ -7,16 +11,14 @@ use super::{
     run::Run,
 };
 use crate::{
-    Error, ErrorKind, FencingToken, Guard, Name, Result,
+    FencingToken, Guard, Name, Result,
     outcome::Outcome,
     recipes::jobs::time::{
         slot::{Origin, Slot},
-        wall_time::{WallTime, millis},
+        wall_time::WallTime,
     },
     state::{Record, RecordVersion},
 };
-
-const FORMAT: &str = "polylock-runs 1";
 
 /// The length in bytes to which the keys of earlier runs are truncated, so that all runs fit into a record.
 const SHORT_KEY: usize = 32;
@@ -24,8 +26,6 @@ const SHORT_KEY: usize = 32;
 /// The record behind a job's [`History`].
 ///
 /// Only [`Progress`] decides whether a job is done, so a job runs even if its history cannot be written.
-///
-/// After `polylock-runs 1`, each line begins with a keyword. Readers skip lines that they do not know.
 ///
 /// The fields `is_done` and `next_slot` tell when the job is due, and whether a slot has been skipped. Only these
 /// methods change them:
@@ -72,38 +72,6 @@ impl HistoryRecord {
     pub(crate) const KEY: &str = "runs";
     pub(crate) const MAX_RUNS: usize = 20;
 
-    pub(crate) fn of(record: Option<Record>) -> Result<Self> {
-        let mut history = Self::default();
-        let Some(record) = record else { return Ok(history) };
-        let text = String::from_utf8_lossy(&record.value);
-        let mut lines = text.split('\n');
-        if lines.next() != Some(FORMAT) {
-            let text = "the record of its runs was written by a newer polylock or another program";
-            return Err(Error::new(ErrorKind::ForeignData, text));
-        }
-        for (word, value) in lines.filter_map(|line| line.split_once(' ')) {
-            match word {
-                "since" => history.since = value.parse().ok(),
-                "listed" => history.listed = value.parse().ok(),
-                "marked" => history.marked = value.parse().ok(),
-                "introduced" => history.introduced = parse_introduction(value),
-                "rule" => history.rule = Some(value.into()),
-                "zone" => history.time_zone = Some(value.into()),
-                "retry" => history.retry_after = value.parse().ok().map(Duration::from_millis),
-                "pauses" => history.obeys_pauses = value == "obeyed",
-                "timer" => history.repeats = value == "own",
-                "next" => history.next_slot = value.parse().ok(),
-                "attempts" => history.attempts = value.parse().unwrap_or(0),
-                "most" => history.max_attempts = value.parse().ok(),
-                "state" => history.is_done = value == "done",
-                "done" => history.last_done = parse_completion(value),
-                "run" => history.runs.extend(parse_run(value)),
-                _ => {}
-            }
-        }
-        Ok(history)
-    }
-
     /// Reads the history. Returns `None` if the record cannot be read, in which case the caller must not overwrite it.
     pub(crate) async fn read(guard: &Guard) -> Option<Self> {
         Some(Self::read_with_version(guard).await?.0)
@@ -119,16 +87,6 @@ impl HistoryRecord {
         history
             .inspect_err(|error| warn!(name = %guard.name(), %error, "could not read the job's history"))
             .ok()
-    }
-
-    /// Returns the value to store. If very long rules, labels and keys make it too large, the oldest runs are dropped.
-    pub(crate) fn encode(&self) -> String {
-        let mut text = self.to_string();
-        if text.len() > Record::MAX_LEN {
-            let end = text.as_bytes()[..=Record::MAX_LEN].iter().rposition(|byte| *byte == b'\n');
-            text.truncate(end.unwrap_or(0));
-        }
-        text
     }
 
     /// Writes the history to the server. If that fails, logs the error and returns `false`.
@@ -379,180 +337,4 @@ fn short_key(key: &str) -> String {
         return key.into();
     }
     format!("{}…", super::truncated(key, SHORT_KEY - '…'.len_utf8()))
-}
-
-fn parse_introduction(text: &str) -> Option<(WallTime, String)> {
-    let (at, rule) = text.split_once(' ')?;
-    Some((at.parse().ok()?, rule.into()))
-}
-
-fn parse_completion(text: &str) -> Option<Completion> {
-    let (at, by) = text.split_once(' ')?;
-    Some(Completion { by: by.into(), at: at.parse::<WallTime>().ok()?.system_time() })
-}
-
-/// Parses `STARTED TOOK OUTCOME ATTEMPT TOKEN LABEL SLOT`, with `=KEY` in the place of a slot.
-fn parse_run(text: &str) -> Option<Run> {
-    let words: Vec<_> = text.splitn(7, ' ').collect();
-    let [started, took, outcome, attempt, token, by, slot] = words[..] else { return None };
-    Some(Run {
-        by: by.into(),
-        started: started.parse::<WallTime>().ok()?.system_time(),
-        took: took.parse().ok().map(Duration::from_millis),
-        outcome: Outcome::decode(outcome),
-        attempt: attempt.parse().ok()?,
-        slot: slot.parse().ok().map(WallTime::system_time),
-        key: slot.strip_prefix('=').map(Into::into),
-        token: token.parse().ok()?,
-    })
-}
-
-impl fmt::Display for HistoryRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{FORMAT}\nstate {}", if self.is_done { "done" } else { "due" })?;
-        for (word, number) in [
-            ("since", self.since.map(WallTime::as_millis)),
-            ("listed", self.listed.map(WallTime::as_millis)),
-            ("marked", self.marked.map(WallTime::as_millis)),
-            ("next", self.next_slot.map(WallTime::as_millis)),
-            ("attempts", Some(self.attempts.into())),
-            ("most", self.max_attempts.map(Into::into)),
-            ("retry", self.retry_after.map(millis)),
-        ] {
-            number.map_or(Ok(()), |number| write!(f, "\n{word} {number}"))?;
-        }
-        let timer = self.repeats.then_some("own");
-        for (word, text) in [
-            ("rule", self.rule.as_deref()),
-            ("zone", self.time_zone.as_deref()),
-            ("timer", timer),
-            ("pauses", self.obeys_pauses.then_some("obeyed")),
-        ] {
-            text.map_or(Ok(()), |text| write!(f, "\n{word} {text}"))?;
-        }
-        if let Some((at, rule)) = &self.introduced {
-            write!(f, "\nintroduced {at} {rule}")?;
-        }
-        if let Some(Completion { by, at }) = &self.last_done {
-            write!(f, "\ndone {} {by}", WallTime::from(*at))?;
-        }
-        for Run { by, started, took, outcome, attempt, slot, key, token } in &self.runs {
-            let took = took.map_or_else(|| "-".into(), |took| millis(took).to_string());
-            write!(
-                f,
-                "\nrun {} {took} {} {attempt} {token} {by} ",
-                WallTime::from(*started),
-                outcome.encode()
-            )?;
-            match key {
-                Some(key) => write!(f, "={key}")?,
-                None => write!(f, "{}", slot.map_or(WallTime::EPOCH, WallTime::from))?,
-            }
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::recipes::jobs::admin::history::History;
-
-    fn parse(text: &str) -> Result<HistoryRecord> {
-        HistoryRecord::of(Some(Record::new(text, RecordVersion::NONE, false)))
-    }
-
-    #[test]
-    fn the_longest_history_fits_into_a_record() {
-        let latest = WallTime::from_millis(9_999_999_999_999);
-        let (at, by) = (Some(latest), "x".repeat(64));
-        let mut history = HistoryRecord {
-            since: at,
-            listed: at,
-            marked: at,
-            introduced: at.map(|at| (at, "1".repeat(Slot::MAX_KEY_LEN))),
-            last_done: Some(Completion { by: by.clone(), at: latest.system_time() }),
-            runs: Vec::new(),
-            rule: Some("1".repeat(Slot::MAX_KEY_LEN)),
-            time_zone: Some("America/Argentina/ComodRivadavia".into()),
-            retry_after: Some(latest.since(WallTime::EPOCH)),
-            repeats: true,
-            obeys_pauses: true,
-            next_slot: at,
-            attempts: u32::MAX,
-            max_attempts: Some(u32::MAX),
-            is_done: true,
-        };
-        for _ in 0..30 {
-            history.push(Run {
-                by: by.clone(),
-                started: latest.system_time(),
-                took: Some(Record::LIFETIME),
-                outcome: Outcome::Interrupted,
-                attempt: 999_999,
-                slot: None,
-                key: Some("ä b".repeat(62)),
-                token: u64::MAX,
-            });
-        }
-        let text = history.encode();
-        assert!(text.len() <= Record::MAX_LEN, "{}", text.len());
-        assert_eq!(history.runs.len(), History::MAX_RUNS);
-        let short_rule = HistoryRecord { introduced: None, rule: Some("@daily".into()), ..history.clone() };
-        assert_eq!(parse(&short_rule.encode()).unwrap(), short_rule);
-        for length in 1..=Slot::MAX_KEY_LEN {
-            let other =
-                HistoryRecord { introduced: None, time_zone: Some("x".repeat(length)), ..history.clone() };
-            let (text, whole) = (other.encode(), other.to_string());
-            assert!(text.len() <= Record::MAX_LEN && text.lines().zip(whole.lines()).all(|(a, b)| a == b));
-        }
-        history.runs.truncate(History::MAX_RUNS - 2);
-        assert_eq!(parse(&text).unwrap(), history);
-    }
-
-    #[test]
-    fn unknown_lines_are_skipped_and_unknown_formats_refused() {
-        let history = parse("polylock-runs 1\nlater 7\nrun 5 - paused 1 9 a:1 0\nrun x").unwrap();
-        assert_eq!(history.runs.iter().map(|run| run.outcome).collect::<Vec<_>>(), [Outcome::Failed(None)]);
-        assert_eq!(parse("polylock-runs 2\n").unwrap_err().kind(), ErrorKind::ForeignData);
-    }
-
-    #[test]
-    fn a_completion_that_only_the_mark_knows_is_added_once() {
-        let mut history = parse("polylock-runs 1\nrun 1500 - running 1 9 a:1 1000").unwrap();
-        let mut progress = Progress::default();
-        for (start, by) in [(1000, "a:1"), (2000, "old:2")] {
-            let [start, done, end] = [start, start + 700, start + 1000].map(WallTime::from_millis);
-            progress.complete(&Slot::of_times(start, end), by, done);
-            history.catch_up(&progress);
-            history.catch_up(&progress);
-        }
-        let runs: Vec<_> = history.runs.iter().map(|run| (&*run.by, run.outcome, run.took)).collect();
-        assert_eq!(
-            runs,
-            [("old:2", Outcome::Done, None), ("a:1", Outcome::Done, Some(Duration::from_millis(200)))]
-        );
-    }
-
-    #[test]
-    fn a_completion_by_a_release_without_a_history_is_not_taken_for_another_run() {
-        let [start, done, end] = [2000, 2700, 3000].map(WallTime::from_millis);
-        let mut progress = Progress::default();
-        progress.complete(&Slot::of_times(start, end), "old:2", done);
-        for (lines, is_added, next_slot) in [
-            ("next 3000\nrun 2100 - running 1 9 a:1 2000", true, Some(end)),
-            ("next 3000\nrun 2800 50 failed 1 9 old:2 2000", true, Some(end)),
-            ("next 2000\nrun 1100 - running 1 9 old:2 1000", true, None),
-            ("next 1000\nrun 100 50 done 1 9 a:1 0", true, None),
-            ("run 2600 50 failed 1 9 a:1 =v1", true, None),
-            ("run 2800 50 failed 1 9 a:1 =v1", false, None),
-        ] {
-            let mut history = parse(&format!("{FORMAT}\n{lines}")).unwrap();
-            let earlier = history.runs.clone();
-            history.catch_up(&progress);
-            assert_eq!(history.runs[usize::from(is_added)..], earlier, "{lines}");
-            assert_eq!((history.is_done, history.next_slot), (is_added, next_slot), "{lines}");
-            assert_eq!(history.last_done, progress.last_completion());
-        }
-    }
 }
