@@ -56,7 +56,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Cleanup {
     queue: UnboundedSender<ToRelease>,
-    pub(crate) pending: Arc<BackgroundReleases>,
+    pending: Arc<BackgroundReleases>,
     pub(crate) shutdown: Arc<Shutdown>,
     tasks: TaskTracker,
 }

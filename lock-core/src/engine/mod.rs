@@ -146,7 +146,7 @@ impl Engine {
 
     pub(crate) fn statistics(&self) -> Statistics {
         let held_back = self.requests.flow.held_back();
-        self.requests.counters.snapshot(self.queues.waiting(), held_back, self.cleanup.pending.count())
+        self.requests.counters.snapshot(self.queues.waiting(), held_back, self.requests.flow.pending.count())
     }
 
     /// Fails all acquires and tells all holders to stop. Releases each lock when its guard is dropped or `timeout` has
@@ -154,7 +154,7 @@ impl Engine {
     pub(crate) async fn close(&self, timeout: Duration) -> Vec<Name> {
         let clock = &self.requests.clock;
         let deadline = clock.now() + timeout;
-        self.cleanup.pending.record_unconfirmed();
+        self.requests.flow.pending.record_unconfirmed();
         self.closing.send_modify(|soonest| *soonest = Some(soonest.map_or(deadline, |at| at.min(deadline))));
         self.requests.flow.close();
         self.tasks.close();
@@ -168,7 +168,7 @@ impl Engine {
         }
         self.requests.close().await;
         self.cleanup.shutdown.complete();
-        self.cleanup.pending.unconfirmed()
+        self.requests.flow.pending.unconfirmed()
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {

@@ -64,6 +64,7 @@ pub(crate) struct BackgroundRelease {
     turns: Arc<Turns>,
     name: Name,
     number: u64,
+    is_cancelled: bool,
 }
 
 impl BackgroundReleases {
@@ -156,7 +157,7 @@ impl BackgroundRelease {
         let turns = releases.turns.clone();
         all.count.fetch_add(1, Relaxed);
         drop(names);
-        Self { all: all.clone(), turns, name: name.clone(), number }
+        Self { all: all.clone(), turns, name: name.clone(), number, is_cancelled }
     }
 
     /// Waits for this release's turn among the releases of the same lock.
@@ -189,7 +190,9 @@ impl BackgroundRelease {
 
 impl Drop for BackgroundRelease {
     fn drop(&mut self) {
-        self.make_room();
+        if self.is_cancelled {
+            self.make_room();
+        }
         let mut names = self.all.names.lock();
         if let Some(Releases { numbers, .. }) = names.pending.get_mut(&self.name) {
             numbers.remove(&self.number);
