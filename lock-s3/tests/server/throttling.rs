@@ -76,7 +76,8 @@ async fn failed_tries_and_short_waits_do_not_flood_a_throttling_store() {
     (1..TRIES).map(ask).collect::<JoinSet<_>>().join_all().await;
     until("the releases", || locks.statistics().releasing == 0).await;
     let requests = requests.load(SeqCst);
-    assert!(requests < 3 * TRIES && locks.statistics().release.errors == 0, "{requests} requests");
+    assert!(requests <= 5 + 2 * (TRIES - 1), "{requests} requests");
+    assert_eq!(locks.statistics().release.errors, 0);
 }
 
 /// Tries that failed at once would make a pool of workers fail its whole queue during a short spell of throttling.
