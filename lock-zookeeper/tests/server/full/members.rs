@@ -226,7 +226,7 @@ async fn local_sessions_need_the_setting_that_the_error_names() {
     let ensemble = Ensemble::configured(3, "localSessionsEnabled=true\n");
     let error = ZookeeperBackend::connect(ensemble.options()).await.unwrap_err();
     let remedy = "localSessionsUpgradingEnabled=true";
-    assert!(error.to_string().contains(remedy), "{error}");
+    assert!(error.is_transient() && error.to_string().contains(remedy), "{error}");
     drop(ensemble);
     let ensemble = Ensemble::configured(3, &format!("localSessionsEnabled=true\n{remedy}\n"));
     held(&ensemble.backend().await, &claim("a")).await;
