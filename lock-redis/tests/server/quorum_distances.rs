@@ -104,6 +104,23 @@ async fn an_unfinished_acquire_does_not_overtake_its_release() {
     assert_eq!(quorum.value_on(2), "");
 }
 
+/// The near server that has missed the grant answers with a new token, which the holder must not adopt.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_acquire_waits_for_a_far_server_that_decides_its_token() {
+    let quorum = Unequal::start();
+    let (holder, ours) = (quorum.backend().await, claim("a"));
+    let token = held(&holder, &ours).await.token;
+    quorum.until_on_all().await;
+    quorum.server(0).act(ServerAction::DeleteRecord(KEY)).unwrap();
+    for _ in 0..2 {
+        assert_eq!(held(&holder, &ours).await.token, token);
+    }
+
+    // A server that hangs must not keep the others from granting the lock.
+    quorum.server(2).command(&["CLIENT", "PAUSE", "600000"]).unwrap();
+    assert!(held(&holder, &ours).await.token > token);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn status_and_eviction_wait_for_a_far_server_that_decides() {
     let quorum = Unequal::start();

@@ -22,6 +22,10 @@ use crate::connection::error::is_passing_refusal;
 /// The minimum time for which we wait for the remaining servers after a majority has answered.
 pub(super) const TIME_FOR_OTHERS: Duration = Duration::from_millis(5);
 
+/// The longest time for which we wait for servers that could settle a doubt. A server that hangs must not make the
+/// request time out, so this time, and its share of a short lease, are half of the default request timeout.
+const TIME_FOR_DOUBTS: Duration = Duration::from_secs(1);
+
 /// Each server's answer, by server index. An entry is `None` if that server has not answered in time.
 pub(super) type Answers<T> = Vec<Option<Result<T>>>;
 
@@ -74,15 +78,20 @@ impl RedisQuorum {
     }
 
     /// Sends a request like [`ask`](Self::ask), but lets unanswered requests
-    /// [finish in the background](super::unfinished::Unfinished).
+    /// [finish in the background](super::unfinished::Unfinished). Waits longer while the answers are in doubt.
     pub(super) async fn ask_and_finish<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
         claim: &Claim,
         request: impl Fn(Arc<Member>, Claim) -> F,
+        are_in_doubt: impl Fn(&Answers<T>) -> bool,
     ) -> Answers<T> {
         let mut broadcast = self.broadcast(|member| request(Arc::clone(member), claim.clone()));
         self.wait_for_majority(&mut broadcast).await;
         self.wait_for_others(&mut broadcast).await;
+        if are_in_doubt(&broadcast.answers) {
+            let settled = broadcast.until(|answers| !are_in_doubt(answers));
+            self.within(TIME_FOR_DOUBTS.min(claim.lease / 12), settled).await;
+        }
         let Broadcast { answers, mut pending, .. } = broadcast;
         if !pending.is_empty() {
             self.unfinished.add(claim.owner, async move { while pending.next().await.is_some() {} });

@@ -44,6 +44,16 @@ pub(super) enum Answer {
     Busy(Holder),
 }
 
+impl Answer {
+    /// Returns the claim's token, if the server has the claim.
+    pub(super) fn token(&self) -> Option<u64> {
+        match self {
+            Self::Held(token) => Some(*token),
+            Self::Busy(_) => None,
+        }
+    }
+}
+
 /// The answer to a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Renewed {
