@@ -153,3 +153,19 @@ async fn a_ticker_that_is_cancelled_all_the_time_still_retries_and_notices_a_res
     locks[0].acquire().await.unwrap().reset_slots().await.unwrap();
     assert_eq!((next(&mut ticker).await.start(), calendar.second()), (Some(at(600)), 611));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_ticker_that_is_cancelled_before_every_answer_reads_about_once_a_second() {
+    let world = World::new();
+    let calendar = Calendar::new(&world);
+    let (lock, script) = calendar.replica(&world);
+    let mut ticker = lock.ticker(&cron("10 * * * *"));
+    ticker.next().await.unwrap();
+    script.always(RequestKind::Read, Injection::HangAfter);
+    let earlier = script.calls(RequestKind::Read);
+    while calendar.second() < 660 {
+        timeout(secs(1) / 100, ticker.next()).await.unwrap_err();
+    }
+    let reads = script.calls(RequestKind::Read) - earlier;
+    assert!((1..=60).contains(&reads), "{reads} reads in a minute");
+}
