@@ -6,9 +6,13 @@ use lock_conformance::{
     Distance, Server, ServerAction,
     servers::{Redis, RedisQuorum},
 };
-use lock_core::backend::{Backend, Renewal};
+use lock_core::{
+    Locks, Options,
+    backend::{Backend, Claim, Renewal},
+};
+use tokio::time::timeout;
 
-use crate::support::{busy, claim, connect, held, until};
+use crate::support::{TIMEOUT, busy, claim, connect, held, name, until};
 
 const KEY: &str = "polylock:{a}";
 
@@ -31,7 +35,7 @@ impl Unequal {
 
     async fn backend(&self) -> Box<dyn Backend> {
         let (first, second, far) = (self.server(0).address(), self.server(1).address(), self.far.address());
-        connect(&format!("redis-quorum://{first},{second},{far}?connect_timeout=10s")).await.unwrap()
+        connect(&format!("redis-quorum://{first},{second},{far}?connect_timeout=5m")).await.unwrap()
     }
 
     fn value_on(&self, number: usize) -> String {
@@ -112,13 +116,26 @@ async fn a_repeated_acquire_waits_for_a_far_server_that_decides_its_token() {
     let token = held(&holder, &ours).await.token;
     quorum.until_on_all().await;
     quorum.server(0).act(ServerAction::DeleteRecord(KEY)).unwrap();
+    // The far server does not confirm this release in time, but that concerns another claim.
+    holder.release(&Claim::new(name("b"), ours.owner, ours.lease)).await.unwrap();
     for _ in 0..2 {
         assert_eq!(held(&holder, &ours).await.token, token);
     }
+}
 
-    // A server that hangs must not keep the others from granting the lock.
-    quorum.server(2).command(&["CLIENT", "PAUSE", "600000"]).unwrap();
-    assert!(held(&holder, &ours).await.token > token);
+/// One near server has the claim from a request that timed out, so only the far server could tell if it was granted.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_acquire_does_not_time_out_while_the_deciding_server_hangs() {
+    let quorum = Unequal::start();
+    let options = Options::default().with_request_timeout(Duration::from_millis(900));
+    let locks = Locks::with_options(quorum.backend().await, options).unwrap();
+    let lock = locks.lock("a").unwrap();
+    quorum.server(2).act(ServerAction::Stop).unwrap();
+    quorum.server(1).act(ServerAction::Kill).unwrap();
+    let waiting = tokio::spawn(async move { lock.acquire().await.unwrap() });
+    until("the first server has the claim", || !quorum.value_on(0).is_empty()).await;
+    quorum.server(1).act(ServerAction::Start).unwrap();
+    drop(timeout(TIMEOUT, waiting).await.unwrap().unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

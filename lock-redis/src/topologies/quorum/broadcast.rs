@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{FutureExt, StreamExt, TryFutureExt, future::BoxFuture, stream::FuturesUnordered};
 use lock_core::{
-    __private::{is_worth_retrying, unless_lookup_stalls},
+    __private::{Retries, is_worth_retrying, unless_lookup_stalls},
     Error, ErrorKind, Result,
     backend::{Claim, Moment},
 };
@@ -22,8 +22,7 @@ use crate::connection::error::is_passing_refusal;
 /// The minimum time for which we wait for the remaining servers after a majority has answered.
 pub(super) const TIME_FOR_OTHERS: Duration = Duration::from_millis(5);
 
-/// The longest time for which we wait for servers that could settle a doubt. A server that hangs must not make the
-/// request time out, so this time, and its share of a short lease, are half of the default request timeout.
+/// The longest time for which we wait for servers that could settle a doubt.
 const TIME_FOR_DOUBTS: Duration = Duration::from_secs(1);
 
 /// Each server's answer, by server index. An entry is `None` if that server has not answered in time.
@@ -89,8 +88,11 @@ impl RedisQuorum {
         self.wait_for_majority(&mut broadcast).await;
         self.wait_for_others(&mut broadcast).await;
         if are_in_doubt(&broadcast.answers) {
-            let settled = broadcast.until(|answers| !are_in_doubt(answers));
-            self.within(TIME_FOR_DOUBTS.min(claim.lease / 12), settled).await;
+            // A server that hangs must not make the request time out.
+            let left =
+                Retries::current().until.map_or(Duration::MAX, |end| end.saturating_since(Moment::now()));
+            self.within(TIME_FOR_DOUBTS.min(left / 2), broadcast.until(|answers| !are_in_doubt(answers)))
+                .await;
         }
         let Broadcast { answers, mut pending, .. } = broadcast;
         if !pending.is_empty() {

@@ -74,7 +74,7 @@ struct Requests {
     run_ids: Arc<Mutex<Vec<Option<String>>>>,
     number: usize,
     /// The claims whose release this server has not confirmed, each with the end of its lease.
-    unreleased: Mutex<HashMap<Owner, (Claim, Moment)>>,
+    unreleased: Mutex<HashMap<(Name, Owner), (Claim, Moment)>>,
     /// Wakes the task that retries releases when a claim is added to `unreleased`.
     one_more: Notify,
 }
@@ -185,7 +185,7 @@ impl Member {
 
     /// Retries the release in the background until the server answers or the lease ends.
     pub(super) fn release_later(&self, claim: &Claim) {
-        self.requests.unreleased.lock().insert(claim.owner, (claim.clone(), Moment::now() + claim.lease));
+        self.requests.unreleased.lock().insert(key(claim), (claim.clone(), Moment::now() + claim.lease));
         self.requests.one_more.notify_one();
     }
 
@@ -200,7 +200,7 @@ impl Member {
 impl Requests {
     /// Returns an error if a release of the claim is still being retried, because the retry could delete a new grant.
     fn check_is_released(&self, claim: &Claim) -> Result<()> {
-        if !self.unreleased.lock().contains_key(&claim.owner) {
+        if !self.unreleased.lock().contains_key(&key(claim)) {
             return Ok(());
         }
         let text = format!("Redis at {} has not released this claim yet", self.server);
@@ -266,7 +266,7 @@ impl Requests {
             let release = async |claim: Claim| match timeout(RETRY_AFTER, self.release(&claim, true)).await {
                 Err(_) => {}
                 Ok(Err(error)) if is_worth_retrying(&error) => {}
-                Ok(_) => drop(self.unreleased.lock().remove(&claim.owner)),
+                Ok(_) => drop(self.unreleased.lock().remove(&key(&claim))),
             };
             stream::iter(claims).for_each_concurrent(RELEASES_AT_ONCE, release).await;
             if !self.unreleased.lock().is_empty() {
@@ -274,6 +274,11 @@ impl Requests {
             }
         }
     }
+}
+
+/// Identifies a claim. One owner can have claims on several locks.
+fn key(claim: &Claim) -> (Name, Owner) {
+    (claim.name.clone(), claim.owner)
 }
 
 impl fmt::Debug for Member {
