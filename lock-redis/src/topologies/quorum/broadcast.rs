@@ -81,8 +81,8 @@ impl RedisQuorum {
     pub(super) async fn ask_and_finish<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
         claim: &Claim,
-        request: impl Fn(Arc<Member>, Claim) -> F,
-        are_in_doubt: impl Fn(&Answers<T>) -> bool,
+        request: impl Fn(Arc<Member>, Claim) -> F + Send,
+        are_in_doubt: impl Fn(&Answers<T>) -> bool + Send + Sync,
     ) -> Answers<T> {
         let mut broadcast = self.broadcast(|member| request(Arc::clone(member), claim.clone()));
         self.wait_for_majority(&mut broadcast).await;
