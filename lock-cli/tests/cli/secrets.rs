@@ -193,8 +193,11 @@ fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
         format!("kubernetes:?kubeconfig={}{stray}", dir.path("config").display()),
         format!("file:///dev/null/locks{stray}"),
     ];
-    let is_built =
-        |url: &&String| !driver_for(url).is_err_and(|error| error.kind() == ErrorKind::Unsupported);
+    // Ask for the scheme alone, because the error about a password can replace the one about a missing backend.
+    let is_built = |url: &&String| {
+        let scheme = url.split(':').next().unwrap();
+        !driver_for(&format!("{scheme}://")).is_err_and(|error| error.kind() == ErrorKind::Unsupported)
+    };
     for url in with_login.iter().chain(&others).filter(is_built) {
         let output = polylock().args(["check", "-vvv", url]).output().unwrap();
         let shown = [text(&output.stderr), text(&output.stdout)].concat();
