@@ -1,5 +1,8 @@
 //! Tests which slots a ticker returns.
 
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -168,4 +171,23 @@ async fn a_ticker_that_is_cancelled_before_every_answer_reads_about_once_a_secon
     }
     let reads = script.calls(RequestKind::Read) - earlier;
     assert!((1..=60).contains(&reads), "{reads} reads in a minute");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_cancels_a_ticker_every_second_does_not_hide_a_reset() {
+    // At some of these phases, the timer fires while the ticker waits for a read.
+    for phase in (25..1000).step_by(50) {
+        let world = World::new();
+        let calendar = Calendar::new(&world);
+        let (lock, script) = calendar.replica(&world);
+        let mut ticker = lock.ticker(&cron("10 * * * *"));
+        due(&lock, &ticker.next().await.unwrap()).await.complete().await.unwrap();
+        lock.acquire().await.unwrap().reset_slots().await.unwrap();
+        script.always(RequestKind::Read, Injection::Delay(30));
+        let mut tick = Instant::now() + Duration::from_millis(phase);
+        while timeout_at(tick, ticker.next()).await.map(Result::unwrap).is_err() {
+            assert!(calendar.second() < 620, "the reset is missed at a phase of {phase} ms");
+            tick += secs(1);
+        }
+    }
 }
