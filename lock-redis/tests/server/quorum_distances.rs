@@ -130,6 +130,10 @@ async fn a_repeated_acquire_does_not_time_out_while_the_deciding_server_hangs() 
     let options = Options::default().with_request_timeout(Duration::from_millis(900));
     let locks = Locks::with_options(quorum.backend().await, options).unwrap();
     let lock = locks.lock("a").unwrap();
+    // Open the connection to the far server before it hangs. Without that connection, no request would be sent.
+    let _other = locks.lock("b").unwrap().acquire().await.unwrap();
+    let has_other = || !quorum.server(2).command(&["GET", "polylock:{b}"]).unwrap().is_empty();
+    until("the far server has the other lock", has_other).await;
     quorum.server(2).act(ServerAction::Stop).unwrap();
     quorum.server(1).act(ServerAction::Kill).unwrap();
     let waiting = tokio::spawn(async move { lock.acquire().await.unwrap() });
