@@ -17,11 +17,13 @@ class Exits:
     def _exit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
+        Statement.forget()  # another greenlet may call `__enter__` during the release
         self._hold_of(statement, _frames.caller()).leave(statement, error)
 
     async def _aexit(
         self, kind: object, error: BaseException | None, traceback: object, statement: Statement
     ) -> None:
+        Statement.forget()
         await self._hold_of(statement, _frames.caller()).leave_async(statement, error)
 
     if TYPE_CHECKING:

@@ -33,12 +33,17 @@ class Statement:
     def take(manager: object) -> Statement:
         """Returns the statement that is calling the manager's `__enter__`."""
         statement: Statement | None = vars(_next).pop("statement", None)
-        # The last lookup is stale if, for example, the program has called `__exit__` directly.
+        # The last lookup is stale if, for example, the program has only tested for `__exit__`.
         if statement is None or statement.closer() is None:
             statement = Statement(stays_with_owner=False, is_manual=True)
             is_wrapped = _frames.is_forwarded(_frames.caller())
             statement.closer = weakref.ref(manager) if is_wrapped else lambda: None
         return statement
+
+    @staticmethod
+    def forget() -> None:
+        """Forgets the last lookup of `__exit__`, which no `__enter__` follows if it is called directly."""
+        vars(_next).clear()
 
 
 class Exit:

@@ -60,6 +60,28 @@ def test_greenlets_with_one_thread_id_wait_together_without_a_warning(redis: Ser
     assert redis.run_python(source, name) == "[0, 0, 0]\n"
 
 
+def test_a_manual_exit_does_not_mislead_the_next_greenlet_after_a_late_patch(
+    redis: Server, name: str
+) -> None:
+    source = """
+        import gevent.monkey, logging
+        gevent.monkey.patch_all()
+        logging.disable()
+
+        def hand_off_and_wait():
+            gevent.spawn(locks.lock(name).__enter__().release)
+            with locks.lock(name):
+                return "acquired again"
+
+        other = locks.lock(name + "/other")
+        other.__enter__()
+        greenlet = gevent.spawn(hand_off_and_wait)
+        other.__exit__(None, None, None)
+        print(greenlet.get())
+    """
+    assert redis.run_python(source, name) == "acquired again\n"
+
+
 @pytest.mark.parametrize("threads", [True, False])
 def test_events_keep_arriving_after_a_late_patch_of_gevent(redis: Server, name: str, threads: bool) -> None:
     source = f"""
