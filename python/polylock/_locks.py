@@ -312,7 +312,6 @@ class Locks:
 
     def _close(self, wait: Duration, is_stalled: Callable[[Owner], bool]) -> _native.Call[list[str]] | None:
         closed.add(self._native)
-        holds = [(hold, hold.guard) for hold in all_holds() if hold.guard]
+        holds = [(hold, hold.guard) for hold in all_holds() if hold.guard and self._native.owns(hold.guard)]
         jobs = [guard for hold, guard in holds if hold.is_job and is_stalled(hold.owner)]
-        blocks = [guard for hold, guard in holds if hold.stall(is_stalled)]
-        return self._native.close(wait, jobs, blocks)
+        return self._native.close(wait, jobs, sum(hold.stall(is_stalled) for hold, _ in holds))

@@ -85,16 +85,21 @@ impl Locks {
         Ok(self.session()?.connected().map(|locks| locks.statistics()).unwrap_or_default().into())
     }
 
+    /// Returns `true` if this client has acquired the guard's lock, and has not released it.
+    fn owns(&self, guard: &Guard) -> PyResult<bool> {
+        Ok(guard.is_open_in(&self.session()?))
+    }
+
     /// Returns a call that closes this process's sessions, and resolves to the names whose release was not confirmed.
     ///
     /// `stalled_jobs` are the jobs that cannot run while the caller waits. If closing has to wait for such a job, it
-    /// continues in the background, and this returns `None`. `stalled_blocks` are the guards of the blocks that cannot
+    /// continues in the background, and this returns `None`. `stalled_blocks` counts the guards whose blocks cannot
     /// run either.
     fn close(
         &self,
         wait: Argument<'_, '_>,
         stalled_jobs: Vec<Py<Guard>>,
-        stalled_blocks: Vec<Py<Guard>>,
+        stalled_blocks: usize,
     ) -> PyResult<Option<Call>> {
         let (wait, session) = (duration("wait", wait)?, self.session()?);
         let all: Vec<_> = self.all_sessions.lock().iter().filter_map(|it| it.get()?.upgrade()).collect();
@@ -103,8 +108,7 @@ impl Locks {
             drop(other.close(wait, 0));
         }
         let can_wait = wait.is_zero() || !stalled_jobs.iter().any(|job| job.get().is_held_in(&session));
-        let stalled = stalled_blocks.iter().filter(|guard| guard.get().is_open_in(&session)).count();
-        let call = session.close(wait, if can_wait && !wait.is_zero() { stalled } else { 0 });
+        let call = session.close(wait, if can_wait && !wait.is_zero() { stalled_blocks } else { 0 });
         Ok(can_wait.then_some(call))
     }
 

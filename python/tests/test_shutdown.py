@@ -282,6 +282,15 @@ def test_close_waits_for_another_threads_block_of_the_guard_that_it_stalls(redis
     assert redis.holders(name) == []
 
 
+def test_closing_another_client_does_not_keep_the_lock_of_a_guard_with_two_blocks() -> None:
+    locks, other = polylock.connect("memory:"), polylock.connect("memory:")
+    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack, locks.lock("a") as guard:
+        pool.submit(stack.enter_context, guard).result()
+        other.close("1h")
+        guard.release()
+        assert not locks.status("a").holders
+
+
 def test_close_waits_for_the_other_greenlets_of_its_thread(redis: Server, name: str) -> None:
     source = """
         import gevent.event, gevent.monkey
