@@ -7,6 +7,7 @@ import _thread
 import contextlib
 import logging
 import os
+import sys
 import threading
 import time
 from _thread import RLock
@@ -18,13 +19,16 @@ from . import _native, _waiting
 from ._errors import Stale
 from ._reports import Event
 
+_CALLER = 2 if sys.version_info >= (3, 11) else 3
+"""The `stacklevel` of the code that has called `_Logger`. Python 3.10 also counts the frames of `logging`."""
+
 
 class _Logger(logging.LoggerAdapter):  # type: ignore[type-arg]  # Python 3.10 takes no type argument
     """Reports the exception of a filter or handler, which must not end a thread, a job or the exit."""
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         try:
-            super().log(level, msg, *args, stacklevel=2, **options)
+            super().log(level, msg, *args, stacklevel=_CALLER, **options)
         except Exception:
             with contextlib.suppress(Exception):  # standard error may be closed
                 logging.Handler().handleError(logging.makeLogRecord({"msg": msg, "args": args}))

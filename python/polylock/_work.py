@@ -10,7 +10,8 @@ import inspect
 import io
 import os
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any, TypeVar
+from types import CoroutineType
+from typing import Any, TypeVar, cast
 
 from ._blocks import Blocks
 from ._guard import Guard
@@ -18,6 +19,7 @@ from ._logs import logger
 
 T = TypeVar("T")
 
+_FUTURES = asyncio.Future, concurrent.futures.Future
 _LAZY = Iterator, AsyncIterator, contextlib.AbstractContextManager, contextlib.AbstractAsyncContextManager
 
 
@@ -62,8 +64,9 @@ def finished(work: Callable[..., object], result: T) -> T:
 def returned(guard: Guard, result: T) -> T:
     """Returns the result of a call, and warns if a job has returned work that may still fail."""
     if result is not None and guard._hold.is_job:
-        is_future = isinstance(result, asyncio.Future | concurrent.futures.Future) and not result.done()
-        if is_future or inspect.iscoroutine(result):
+        # `isinstance` would read `__class__`, and so evaluate a lazy object such as Django's.
+        is_future = issubclass(type(result), _FUTURES) and not cast(Any, result).done()
+        if is_future or type(result) is CoroutineType:
             logger.warning(
                 "the job %r counts as done, although it has returned an unfinished %s; wait for that inside "
                 "the job, so that a failure is retried",

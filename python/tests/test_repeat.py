@@ -8,6 +8,7 @@ import sys
 
 import click
 import pytest
+from django.utils.functional import SimpleLazyObject
 
 import polylock
 from support import Server
@@ -278,3 +279,20 @@ def test_a_job_that_forgets_to_await_warns_but_a_locked_function_does_not(caplog
 
     asyncio.run(main())
     assert caplog.text.count("counts as done") == 2
+
+
+def test_a_job_does_not_evaluate_a_lazy_result() -> None:
+    @LOCKS.once("job", key="v1")
+    async def job():
+        return SimpleLazyObject(lambda: pytest.fail("the result was evaluated"))
+
+    async def main() -> None:
+        assert type(await job()) is SimpleLazyObject
+
+    asyncio.run(main())
+
+
+def test_a_log_record_names_the_module_that_has_written_it(caplog) -> None:
+    job = LOCKS.once("job", per=1)
+    job.repeat(lambda: job.stop() or 1 / 0)
+    assert [record.module for record in caplog.records if record.exc_info] == ["_once"]
