@@ -65,11 +65,13 @@ pub(crate) fn scratch() -> io::Result<Scratch> {
     Ok(Scratch { folder, _in_use: in_use })
 }
 
-/// Returns a template data directory. All programs of a test run share it, because they are in one process group.
+/// Returns a template data directory, which all programs of a test run share. The run is identified by its process
+/// group, or by `POLYLOCK_TEST_RUN` if its programs are in different groups.
 ///
 /// The first program to need the template calls `make` with a path that does not exist yet.
 pub(super) fn template(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
-    let shared = shared(&format!("{}-{name}", rustix::process::getpgrp()))?;
+    let run = std::env::var("POLYLOCK_TEST_RUN").unwrap_or_else(|_| rustix::process::getpgrp().to_string());
+    let shared = shared(&format!("{run}-{name}"))?;
     let one_at_a_time = File::create(shared.join("lock"))?;
     one_at_a_time.lock()?;
     let (made, template) = (shared.join("made"), shared.join("data"));

@@ -3,7 +3,7 @@
 use std::{
     fmt, fs,
     path::PathBuf,
-    process::{Command, Output},
+    process::{self, Command, Output},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -155,7 +155,8 @@ impl Mutant {
             SOAK => limited(run.args(["--", "--soak", "1m", "--seed", &self.case]), "600"),
             _ => limited(run.args(["--", "--include-ignored", "--exact", &self.case]), "120"),
         };
-        run.envs(places.iter().cloned());
+        // `timeout` starts a process group, so each trial would otherwise leave its own template of a server's data.
+        run.env("POLYLOCK_TEST_RUN", process::id().to_string()).envs(places.iter().cloned());
         Ok(Some(run.output().map_err(|e| format!("{}: {e}", shown(&run)))?))
     }
 
