@@ -59,8 +59,6 @@ pub(crate) enum Injection {
     HangBefore,
     /// The request takes effect immediately, but its reply hangs until [`Script::heal`].
     HangAfter,
-    /// The request reaches the backend after this many milliseconds.
-    Delay(u64),
 }
 
 /// The faults that are planned for one [`Faulty`] backend. Clones share the plan.
@@ -171,10 +169,6 @@ impl Script {
             Injection::Deny => Err(Error::new(ErrorKind::Denied, "injected: permission denied")),
             Injection::HangBefore => {
                 self.hang().await;
-                Ok(())
-            }
-            Injection::Delay(milliseconds) => {
-                tokio::time::sleep(Duration::from_millis(milliseconds)).await;
                 Ok(())
             }
             Injection::Pass | Injection::LoseReply | Injection::HangAfter => Ok(()),

@@ -1,8 +1,5 @@
 //! Tests which slots a ticker returns.
 
-use std::time::Duration;
-
-use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -158,7 +155,7 @@ async fn a_ticker_that_is_cancelled_all_the_time_still_retries_and_notices_a_res
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ticker_that_is_cancelled_before_every_answer_reads_about_once_a_second() {
+async fn a_ticker_that_is_cancelled_before_every_answer_reads_only_every_ten_seconds() {
     let world = World::new();
     let calendar = Calendar::new(&world);
     let (lock, script) = calendar.replica(&world);
@@ -170,24 +167,22 @@ async fn a_ticker_that_is_cancelled_before_every_answer_reads_about_once_a_secon
         timeout(secs(1) / 100, ticker.next()).await.unwrap_err();
     }
     let reads = script.calls(RequestKind::Read) - earlier;
-    assert!((1..=60).contains(&reads), "{reads} reads in a minute");
+    assert!((5..=6).contains(&reads), "{reads} reads in a minute");
 }
 
+/// The ticker's first check comes before the attempt, so only the call after the failure can learn of the retry in time.
 #[tokio::test(start_paused = true)]
-async fn a_timer_that_cancels_a_ticker_every_second_does_not_hide_a_reset() {
-    // At some of these phases, the timer fires while the ticker waits for a read.
-    for phase in (25..1000).step_by(50) {
-        let world = World::new();
-        let calendar = Calendar::new(&world);
-        let (lock, script) = calendar.replica(&world);
-        let mut ticker = lock.ticker(&cron("10 * * * *"));
-        due(&lock, &ticker.next().await.unwrap()).await.complete().await.unwrap();
-        lock.acquire().await.unwrap().reset_slots().await.unwrap();
-        script.always(RequestKind::Read, Injection::Delay(30));
-        let mut tick = Instant::now() + Duration::from_millis(phase);
-        while timeout_at(tick, ticker.next()).await.map(Result::unwrap).is_err() {
-            assert!(calendar.second() < 620, "the reset is missed at a phase of {phase} ms");
-            tick += secs(1);
-        }
+async fn a_loop_that_spawns_its_jobs_gets_a_retry_after_its_delay() {
+    let (calendar, locks) = replicas(1);
+    let mut ticker = locks[0].ticker(&cron("10 * * * *").with_retry_after(secs(1)));
+    let slot = ticker.next().await.unwrap();
+    let attempt = async {
+        sleep(secs(1)).await;
+        due(&locks[0], &slot).await.fail(Outcome::Failed(None)).await.unwrap();
+    };
+    tokio::select! {
+        _ = ticker.next() => panic!("no attempt has failed yet"),
+        () = attempt => {}
     }
+    assert_eq!((ticker.next().await.unwrap().start(), calendar.second()), (slot.start(), 602));
 }
