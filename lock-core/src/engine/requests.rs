@@ -197,6 +197,7 @@ impl Requests {
     ) -> Result<Release> {
         let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
         let (mut repeated, mut timeout) = (false, self.timeout);
+        let takes_turns = !despite_refusals && place != ReleaseIn::Caller;
         loop {
             let request = pin!(async move {
                 let timeout_at = until.min(self.clock.now() + timeout);
@@ -206,8 +207,10 @@ impl Requests {
             if self.clock.now() >= timeout_at {
                 timeout = (timeout * 2).min(self.timeout * MAX_RELEASE_TIMEOUTS);
             }
-            if place != ReleaseIn::Caller {
-                self.flow.release_ended(!answer.as_ref().is_err_and(crate::Error::is_worth_retrying));
+            let is_answered = !answer.as_ref().is_err_and(crate::Error::is_worth_retrying);
+            // The failures of a release that takes no turns must not use up the turns of the others.
+            if takes_turns || is_answered && place != ReleaseIn::Caller {
+                self.flow.release_ended(is_answered);
             }
             let error = match answer {
                 // After a retry, report the claim as removed even if it was absent, because an earlier attempt has most
@@ -222,7 +225,6 @@ impl Requests {
                 return Err(error);
             }
             self.clock.sleep_until(again).await;
-            let takes_turns = !despite_refusals && place != ReleaseIn::Caller;
             while takes_turns
                 && !self.flow.turn_to_repeat(until.min(self.clock.now() + backoff.pause())).await
             {

@@ -148,6 +148,27 @@ async fn releases_stop_taking_turns_when_an_outage_ends_in_a_permanent_refusal()
     assert_eq!(locks.statistics().releasing, 0);
 }
 
+/// The releases of held locks take no turns, so their failures would leave no turn for the others.
+#[tokio::test(start_paused = true)]
+async fn guards_that_cannot_be_released_do_not_delay_the_release_of_a_failed_try() {
+    let world = World::new();
+    let (locks, script) = world.client();
+    let mut guards = Vec::new();
+    for number in 0..10 {
+        guards.push(locks.lock(number.to_string()).unwrap().acquire().await.unwrap());
+    }
+    sleep(millis(1)).await;
+    script.always(RequestKind::Release, Injection::Refuse);
+    script.next(RequestKind::Acquire, Injection::LoseReply);
+    drop(guards);
+    locks.lock("a").unwrap().try_acquire().await.unwrap_err();
+    sleep(millis(1)).await;
+    script.always(RequestKind::Release, Injection::HangBefore);
+    let earlier = script.calls(RequestKind::Release);
+    sleep(millis(12)).await;
+    assert_eq!(script.calls(RequestKind::Release) - earlier, 11);
+}
+
 /// Only one shard of a cluster may be down, so its failures must not keep the other shards' claims from being released.
 #[tokio::test(start_paused = true)]
 async fn failed_releases_are_repeated_immediately_if_they_are_few_or_the_server_has_answered_since() {
