@@ -48,7 +48,7 @@ const AFTER_THROTTLING: u32 = 4;
 /// How long a waiter pauses if the store has throttled those retries too. S3 names no delay of its own.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long other throttled requests get at most one retry after one has used up its retries, unless a request
+/// How long other throttled tries get only their last retry after one has used up its retries, unless a request
 /// succeeds. Their backlog would otherwise keep the store at its limit when it recovers.
 const WITH_FEW_RETRIES: Duration = Duration::from_secs(2);
 
@@ -242,6 +242,9 @@ impl Objects {
                 return Err(with_retry_after(error, Duration::ZERO));
             }
             let is_throttled = is_throttled || is_slowed_read;
+            if is_throttled && repeated == 0 && self.skips_to_last_retry(sent) {
+                repeated = AFTER_THROTTLING - 1;
+            }
             match self.pause(action, &cause, is_throttled, repeated).filter(|_| error.is_transient()) {
                 Some(pause) if !is_throttled || Self::may_pause(pause, sent) => {
                     tokio::time::sleep(pause).await
@@ -254,6 +257,16 @@ impl Objects {
             }
             repeated += 1;
         }
+    }
+
+    /// Returns `true` if a request that was sent at `sent` gets only the last of its retries, because throttling lasts.
+    ///
+    /// This spares renewals, which need every chance. It also spares a request that has no time for the long pause,
+    /// because a caller that failed at once would only send its next request.
+    fn skips_to_last_retry(&self, sent: Moment) -> bool {
+        let is_lasting = self.few_retries_until.lock().is_some_and(|until| Moment::now() < until);
+        let is_spared = self.is_retrying || Retries::current().by_engine;
+        is_lasting && !is_spared && Self::may_pause(THROTTLED_PAUSE, sent)
     }
 
     /// Returns `true` if a throttled request that was sent at `sent` may be repeated after this pause.
@@ -270,15 +283,10 @@ impl Objects {
         is_throttled: bool,
         repeated: u32,
     ) -> Option<Duration> {
-        let jittered = |pause: Duration| pause.mul_f64(0.75 + random_part() / 2.0);
         let most = if self.is_retrying && is_temporary(cause) {
             AFTER_FAILURE
         } else if is_throttled {
             // A throttled request had no effect, so even a write to a lock is safe to retry.
-            if self.few_retries_until.lock().is_some_and(|until| Moment::now() < until) {
-                // Retry once after a long pause. A caller that failed at once would only send its next request.
-                return (repeated == 0 && !Retries::current().by_engine).then(|| jittered(THROTTLED_PAUSE));
-            }
             AFTER_THROTTLING
         } else {
             // MinIO silently closes the connection after a conflict. An application's own HTTP client still sends its
@@ -286,7 +294,7 @@ impl Objects {
             let may_repeat = self.is_retrying || action != Action::Write;
             return (self.built.is_none() && may_repeat && repeated < 2).then_some(Duration::ZERO);
         };
-        (repeated < most).then(|| jittered(FIRST_PAUSE * 2_u32.pow(repeated)))
+        (repeated < most).then(|| (FIRST_PAUSE * 2_u32.pow(repeated)).mul_f64(0.75 + random_part() / 2.0))
     }
 
     async fn run<T: Send + 'static>(

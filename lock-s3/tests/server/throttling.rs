@@ -97,6 +97,46 @@ async fn a_try_is_still_repeated_once_while_throttling_lasts() {
     assert!(lock.try_acquire().await.unwrap().is_some());
 }
 
+/// A try with a short timeout has no time for the one long pause, and must not fail at once instead.
+#[tokio::test]
+async fn tries_with_a_short_timeout_keep_their_retries_while_throttling_lasts() {
+    const TRIES: usize = 5;
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counted = requests.clone();
+    let url = stub(move |request| {
+        probed(request).unwrap_or_else(|| {
+            counted.fetch_add(1, SeqCst);
+            refusal(503, "SlowDown")
+        })
+    });
+    let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_millis(700));
+    let lock = Locks::with_options(connect(&url).await.unwrap(), options).unwrap().lock("a").unwrap();
+    lock.try_acquire().await.unwrap_err();
+    requests.store(0, SeqCst);
+    for _ in 0..TRIES {
+        lock.try_acquire().await.unwrap_err();
+    }
+    assert!(requests.load(SeqCst) > TRIES);
+}
+
+/// The same rule applies to renewals, whose lock would be lost more often with fewer retries.
+#[tokio::test]
+async fn a_request_that_the_engine_repeats_keeps_its_retries_while_throttling_lasts() {
+    let (server, refusals) = (Minio::start().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let left = refusals.clone();
+    let rule = move |_: &str| {
+        let is_refused = left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)).is_ok();
+        is_refused.then(|| refusal(429, "TooManyRequests"))
+    };
+    let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
+    let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
+    let locks = Locks::with_options(backend, options).unwrap();
+    // The first attempt fails after five reads, and the second one succeeds with its third.
+    refusals.store(7, SeqCst);
+    let _guard = locks.lock("a").unwrap().acquire().await.unwrap();
+    assert_eq!(locks.statistics().acquire.errors, 1);
+}
+
 /// Under a rate limit, reads that are retried at two levels would leave no capacity for the writes.
 #[tokio::test]
 async fn only_the_first_attempt_of_a_waiter_retries_a_slowed_read() {
