@@ -86,6 +86,17 @@ fn a_job_that_succeeds_after_control_c_is_not_done() {
     }
 }
 
+#[test]
+fn a_job_that_ignores_control_c_is_done() {
+    let mut shell = enter("sh script polylock run n --once v1 sh -c 'trap \"\" INT; . ./work'");
+    pid_in(&shell.dir.path("worker"));
+    shell.types("\x03");
+    shell.shows("^C");
+    await_the_witness(pid_in(&shell.dir.path("parent")));
+    fs::remove_file(shell.dir.path("worker")).unwrap();
+    assert_eq!((exit(&shell, 1), result(&shell)), ("exit 9".into(), "done".into()));
+}
+
 /// A JVM answers Ctrl-\ with a thread dump.
 #[test]
 fn a_job_that_succeeds_after_control_backslash_is_done() {
