@@ -155,9 +155,18 @@ async fn many_holders_and_waiters_survive_a_closed_connection_to_the_only_addres
     }
 }
 
-/// A new connection would have no watches, so that every renewal would have to read its node.
 #[tokio::test]
 async fn a_few_holders_keep_their_watches_through_a_closed_connection_and_a_slow_write() {
+    check_that_watches_survive(|tap| tap.delay_next_request(Duration::from_millis(1500))).await;
+}
+
+#[tokio::test]
+async fn a_few_holders_keep_their_watches_if_the_new_connection_is_closed_too() {
+    check_that_watches_survive(Tap::close_at_set_watches).await;
+}
+
+/// A new connection would have no watches, so that every renewal would have to read its node.
+async fn check_that_watches_survive(second_fault: fn(&Tap)) {
     const GET_DATA: i32 = 4;
     let server = Ensemble::start(1);
     let tap = Tap::on(server.servers().remove(0)).await;
@@ -169,7 +178,7 @@ async fn a_few_holders_keep_their_watches_through_a_closed_connection_and_a_slow
     let short_interruption = async {
         loop {
             let began = Instant::now();
-            tap.delay_next_request(Duration::from_millis(1500));
+            second_fault(&tap);
             interrupt(&tap).await;
             until("a heartbeat is sent", || tap.counted().1.keys().any(|kind| *kind != SET_WATCHES)).await;
             let is_short = began.elapsed() < Duration::from_secs(1);

@@ -16,6 +16,10 @@ use crate::{
 /// How long the driver may try to reconnect by itself. Its pauses grow to half a second in this time.
 const MAX_DRIVER_RECONNECT: Duration = Duration::from_secs(1);
 
+/// After this many reconnections in vain, we replace the driver's connection, although its requests then time out. A
+/// single one may only mean that the network has failed again.
+const IN_VAIN: u32 = 2;
+
 /// Keeps a session connected until it expires or is dropped.
 pub(crate) struct SessionMonitor {
     session: Weak<Session>,
@@ -55,8 +59,11 @@ impl SessionMonitor {
 
     /// Runs until the session ends. Asks all holders to renew after each reconnection, and when the session ends.
     pub(crate) async fn run(mut self) {
-        let mut state = self.next_state().await;
+        let (mut state, mut in_vain) = (self.states.changed().await, 0);
         loop {
+            if state == SessionState::Disconnected && !self.driver_reconnect.is_zero() && in_vain < IN_VAIN {
+                state = timeout(self.driver_reconnect, self.states.changed()).await.unwrap_or(state);
+            }
             let is_alive = match state {
                 SessionState::SyncConnected | SessionState::ConnectedReadOnly => true,
                 SessionState::Disconnected | SessionState::AuthFailed => self.reconnect().await,
@@ -67,29 +74,22 @@ impl SessionMonitor {
                 return;
             }
             self.start_deleting_restored();
-            state = if state == SessionState::SyncConnected && self.driver_is_stuck().await {
-                let state = self.states.state();
-                if state.is_terminated() { state } else { SessionState::Disconnected }
+            if state == SessionState::SyncConnected && self.has_reconnected_in_vain().await {
+                (state, in_vain) = (self.states.state(), in_vain + 1);
+                if in_vain >= IN_VAIN && !state.is_terminated() {
+                    state = SessionState::Disconnected;
+                }
             } else {
-                self.next_state().await
-            };
+                (state, in_vain) = (self.states.changed().await, 0);
+            }
         }
     }
 
-    /// Waits until the state changes. Returns `Disconnected` only once the driver has had its time to reconnect.
-    async fn next_state(&mut self) -> SessionState {
-        let state = self.states.changed().await;
-        if state != SessionState::Disconnected || self.driver_reconnect.is_zero() {
-            return state;
-        }
-        timeout(self.driver_reconnect, self.states.changed()).await.unwrap_or(state)
-    }
-
-    /// Returns `true` if the driver has reported a reconnection, but sends no requests.
+    /// Returns `true` if the driver has reported a reconnection, but loses the connection before it sends a request.
     ///
     /// The driver splits more than 128 kB of watched paths into several requests, rejects the second answer, and starts
     /// over. It reports "connected" after each attempt. A new connection has no watches, and so avoids that loop.
-    async fn driver_is_stuck(&mut self) -> bool {
+    async fn has_reconnected_in_vain(&mut self) -> bool {
         // The holders are about to renew, and share this heartbeat.
         let heartbeat = self.session.upgrade().map(|session| session.heartbeat.send(&session.connection()));
         let Some(heartbeat) = heartbeat else { return false };

@@ -18,7 +18,14 @@ pub(crate) struct Tap {
     pub(crate) relay: Relay,
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
     closing: Arc<Notify>,
-    delay: Arc<Mutex<Duration>>,
+    faults: Arc<Mutex<Faults>>,
+}
+
+/// Faults that each happen once.
+#[derive(Default)]
+struct Faults {
+    delay: Duration,
+    closes_at_set_watches: bool,
 }
 
 /// The opcode of a ping, which only keeps the connection alive.
@@ -32,18 +39,18 @@ impl Tap {
     pub(crate) async fn on(server: String) -> Self {
         let requests = Arc::<Mutex<BTreeMap<i32, usize>>>::default();
         let closing = Arc::new(Notify::new());
-        let delay = Arc::<Mutex<Duration>>::default();
-        let shared = (requests.clone(), closing.clone(), delay.clone());
+        let faults = Arc::<Mutex<Faults>>::default();
+        let shared = (requests.clone(), closing.clone(), faults.clone());
         let relay = Relay::through(server, move |client, server| {
-            let (requests, closing, delay) = shared.clone();
+            let (requests, closing, faults) = shared.clone();
             async move {
                 tokio::select! {
-                    ended = count(client, server, requests, delay) => ended,
+                    ended = count(client, server, requests, faults) => ended,
                     () = closing.notified() => Ok(()),
                 }
             }
         });
-        Self { relay: relay.await, requests, closing, delay }
+        Self { relay: relay.await, requests, closing, faults }
     }
 
     /// Closes the open connections, as a proxy does when it reloads its configuration.
@@ -53,7 +60,12 @@ impl Tap {
 
     /// Holds back the next request of the application, as a server with a slow disk would.
     pub(crate) fn delay_next_request(&self, delay: Duration) {
-        *self.delay.lock().unwrap() = delay;
+        self.faults.lock().unwrap().delay = delay;
+    }
+
+    /// Closes the connection on which the driver next tries to restore its watches.
+    pub(crate) fn close_at_set_watches(&self) {
+        self.faults.lock().unwrap().closes_at_set_watches = true;
     }
 
     /// Sets all counts to zero.
@@ -74,7 +86,7 @@ async fn count(
     mut client: OwnedReadHalf,
     mut server: OwnedWriteHalf,
     requests: Arc<Mutex<BTreeMap<i32, usize>>>,
-    delay: Arc<Mutex<Duration>>,
+    faults: Arc<Mutex<Faults>>,
 ) -> std::io::Result<()> {
     let mut is_first = true;
     loop {
@@ -84,8 +96,13 @@ async fn count(
         if !mem::take(&mut is_first) {
             let request = i32::from_be_bytes(frame[4..8].try_into().unwrap());
             *requests.lock().unwrap().entry(request).or_default() += 1;
+            if request == SET_WATCHES && mem::take(&mut faults.lock().unwrap().closes_at_set_watches) {
+                // Give the application time to see that the driver has reconnected.
+                sleep(Duration::from_millis(50)).await;
+                return Ok(());
+            }
             if ![PING, SET_WATCHES].contains(&request) {
-                let delay = mem::take(&mut *delay.lock().unwrap());
+                let delay = mem::take(&mut faults.lock().unwrap().delay);
                 if !delay.is_zero() {
                     sleep(delay).await;
                 }
