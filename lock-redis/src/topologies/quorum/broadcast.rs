@@ -87,12 +87,10 @@ impl RedisQuorum {
         let mut broadcast = self.broadcast(|member| request(Arc::clone(member), claim.clone()));
         self.wait_for_majority(&mut broadcast).await;
         self.wait_for_others(&mut broadcast).await;
-        if are_in_doubt(&broadcast.answers) {
-            // A server that hangs must not make the request time out.
-            let left =
-                Retries::current().until.map_or(Duration::MAX, |end| end.saturating_since(Moment::now()));
-            self.within(TIME_FOR_DOUBTS.min(left / 2), broadcast.until(|answers| !are_in_doubt(answers)))
-                .await;
+        // Only the engine's requests have a timeout. The engine does not need the earlier token, because it repeats an
+        // acquire only before it has created a guard, so a server that hangs must not delay it.
+        if Retries::current().until.is_none() && are_in_doubt(&broadcast.answers) {
+            self.within(TIME_FOR_DOUBTS, broadcast.until(|answers| !are_in_doubt(answers))).await;
         }
         let Broadcast { answers, mut pending, .. } = broadcast;
         if !pending.is_empty() {
