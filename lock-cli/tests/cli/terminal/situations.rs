@@ -86,15 +86,15 @@ fn a_job_that_succeeds_after_control_c_is_not_done() {
     }
 }
 
+/// This job cannot be told from one that catches Ctrl-C and then ignores it during its cleanup, as timeout(1) does.
 #[test]
-fn a_job_that_ignores_control_c_is_done() {
+fn a_job_that_ignores_control_c_is_interrupted() {
     let mut shell = enter("sh script polylock run n --once v1 sh -c 'trap \"\" INT; . ./work'");
     pid_in(&shell.dir.path("worker"));
     shell.types("\x03");
     shell.shows("^C");
-    await_the_witness(pid_in(&shell.dir.path("parent")));
     fs::remove_file(shell.dir.path("worker")).unwrap();
-    assert_eq!((exit(&shell, 1), result(&shell)), ("exit 9".into(), "done".into()));
+    assert_eq!((exit(&shell, 1), result(&shell)), ("exit 130".into(), "interrupted".into()));
 }
 
 /// A JVM answers Ctrl-\ with a thread dump.
