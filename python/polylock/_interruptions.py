@@ -13,12 +13,16 @@ from ._owner import current_task
 
 
 class Interruptions:
-    """Recognises the interruptions of one run. Create it just before the run."""
+    """Recognises the interruptions of one run. Create it just before the run.
 
-    def __init__(self, signals: _signals.Watch, earlier_cancellations: int) -> None:
+    `called` is the monotonic time at which the program has called `repeat`.
+    """
+
+    def __init__(self, signals: _signals.Watch, called: float, earlier_cancellations: int) -> None:
         self.signals, self._earlier_error = signals, sys.exc_info()[1]
         self._earlier_cancellations = earlier_cancellations
-        self._start = time.monotonic() - 0.003  # libuv's timers can expire a few milliseconds early
+        # The work's timers can expire a little early under libuv, and one around `repeat` a little late.
+        self._start = max(time.monotonic() - 0.003, called + 0.02)
 
     @property
     def is_cancelled(self) -> bool:

@@ -185,6 +185,7 @@ def test_the_timeout_of_a_greenlet_is_a_failed_run(redis: Server, name: str, lib
 
         def work():
             job.stop()
+            sleep(0.05)  # so that the timeout cannot have begun before `repeat`
             with Timeout(0.01):
                 sleep(3600)
 
@@ -213,6 +214,31 @@ def test_a_timeout_around_a_job_interrupts_it(redis: Server, name: str, library,
 
         try:
             {call}
+            print("the timeout is lost")
+        except Timeout:
+            pass
+    """
+    assert redis.run_python(source, name) == ""
+    assert redis.outcomes(name) == ["interrupted"]
+
+
+@pytest.mark.parametrize("library", ["gevent", "eventlet"])
+def test_a_timeout_around_repeat_ends_a_run_that_began_at_once(redis: Server, name: str, library) -> None:
+    source = f"""
+        import logging, types
+        logging.disable()
+        warnings.simplefilter("ignore")
+        from {library} import Timeout
+        job, now = locks.once(name, per=1), [0]
+        polylock._once.time = polylock._interruptions.time = types.SimpleNamespace(monotonic=lambda: now[0])
+
+        def work():
+            job.stop()
+            now[0] = 3600.001
+            raise Timeout(3600)  # as a timer that was started together with `repeat` would
+
+        try:
+            job.repeat(work)
             print("the timeout is lost")
         except Timeout:
             pass
