@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 
 from . import _signals
 from ._calls import is_exiting
@@ -13,16 +12,11 @@ from ._owner import current_task
 
 
 class Interruptions:
-    """Recognises the interruptions of one run. Create it just before the run.
+    """Recognises the interruptions of one run. Create it just before the run."""
 
-    `called` is the monotonic time at which the program has called `repeat`.
-    """
-
-    def __init__(self, signals: _signals.Watch, called: float, earlier_cancellations: int) -> None:
+    def __init__(self, signals: _signals.Watch, earlier_cancellations: int) -> None:
         self.signals, self._earlier_error = signals, sys.exc_info()[1]
         self._earlier_cancellations = earlier_cancellations
-        # The work's timers can expire a little early under libuv, and one around `repeat` a little late.
-        self._start = max(time.monotonic() - 0.003, called + 0.02)
 
     @property
     def is_cancelled(self) -> bool:
@@ -42,12 +36,6 @@ class Interruptions:
                 return cause
             seen.add(id(error := cause))
         return None
-
-    def is_timeout_of_the_work(self, error: BaseException) -> bool:
-        """Whether gevent's or eventlet's `Timeout` began in this run. A silent one cannot leave the work."""
-        is_green = any(it.__module__ in ("gevent.timeout", "eventlet.timeout") for it in type(error).__mro__)
-        is_short = is_green and (getattr(error, "seconds", None) or 0) <= time.monotonic() - self._start
-        return is_short and getattr(error, "exception", None) is not False
 
     def _is_interruption(self, error: BaseException) -> bool:
         if isinstance(error, asyncio.CancelledError):
@@ -70,3 +58,14 @@ def cancellations() -> int:
     if sys.version_info >= (3, 11) and (task := current_task()):
         return task.cancelling()
     return 0
+
+
+def is_timeout_of_the_work(error: BaseException) -> bool:
+    """Whether this is a `Timeout` of gevent or eventlet that is closed. One around `repeat` is still open.
+
+    Closing a timeout gives it the same timer as a timeout that never expires.
+    """
+    for kind in type(error).__mro__:
+        if kind.__module__ in ("gevent.timeout", "eventlet.timeout"):
+            return getattr(error, "timer", error) is getattr(kind(), "timer", None)
+    return False

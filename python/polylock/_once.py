@@ -3,7 +3,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
-import time
 from collections.abc import Callable, Coroutine, Hashable, Iterator
 from typing import Any, ParamSpec, TypeVar, overload
 
@@ -13,7 +12,7 @@ from ._calls import ask, ask_async, run
 from ._errors import Closed
 from ._guard import Guard
 from ._hold import Hold
-from ._interruptions import Interruptions, cancellations
+from ._interruptions import Interruptions, cancellations, is_timeout_of_the_work
 from ._logs import logger
 from ._request import Request
 
@@ -86,10 +85,10 @@ class Once(Blocks[Job | None]):
             _work.check(work)
             if inspect.iscoroutinefunction(work):
                 raise TypeError("`work` is an async function; use `repeat_async`")
-            ticker, called = _native.Ticker(self._job, self._lock), time.monotonic()
+            ticker = _native.Ticker(self._job, self._lock)
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving(called) as interruptions, job, self._judging(interruptions):
+                    with self._surviving() as interruptions, job, self._judging(interruptions):
                         job.check()
                         _work.returned(job, _work.finished(work, work()))
 
@@ -97,13 +96,13 @@ class Once(Blocks[Job | None]):
         """The asyncio version of `repeat`. Cancelling its task ends it and interrupts a running job."""
         with self._never_silent():
             _work.check(work)
-            ticker, called = _native.Ticker(self._job, self._lock), time.monotonic()
+            ticker = _native.Ticker(self._job, self._lock)
             while await ask_async(ticker.next):
                 # Count before the next `await`, which delivers any cancellation that is still pending.
                 earlier = cancellations()
                 if not (job := self._due(await ask_async(ticker.begin))):
                     continue
-                with self._surviving(called, earlier) as interruptions:
+                with self._surviving(earlier) as interruptions:
                     async with job:
                         with self._judging(interruptions), _releasing_if_cancelled(job, interruptions):
                             job.check()
@@ -156,10 +155,10 @@ class Once(Blocks[Job | None]):
         logger.info("the job %r is not repeated any more, because it was stopped", self._name)
 
     @contextlib.contextmanager
-    def _surviving(self, called: float, earlier_cancellations: int = 0) -> Iterator[Interruptions]:
+    def _surviving(self, earlier_cancellations: int = 0) -> Iterator[Interruptions]:
         """Logs and suppresses a failure of the work, but lets an interruption through."""
         with _signals.watching() as signals:
-            interruptions = Interruptions(signals, called, earlier_cancellations)
+            interruptions = Interruptions(signals, earlier_cancellations)
             try:
                 yield interruptions
             except BaseException as error:
@@ -187,7 +186,7 @@ class Once(Blocks[Job | None]):
                 raise
             logger.info("the job %r has called `sys.exit(0)`, and counts as done", self._name)
         except BaseException as error:
-            if interruptions.is_timeout_of_the_work(error):
+            if is_timeout_of_the_work(error):
                 raise TimeoutError("a timeout within the job has expired") from error
             raise
 

@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import itertools
 import signal
 import sys
 
@@ -174,76 +175,59 @@ def test_a_cancellation_within_the_work_does_not_end_repeat(failures: list, capl
     assert caplog.text.count("the job 'job' has failed") == len(failures)
 
 
-@pytest.mark.parametrize("library", ["gevent", "eventlet"])
-def test_the_timeout_of_a_greenlet_is_a_failed_run(redis: Server, name: str, library: str) -> None:
-    source = f"""
+GREEN_JOB = """
         import logging
         logging.disable()
         warnings.simplefilter("ignore")
-        from {library} import Timeout, sleep
+        from {} import Timeout, sleep, spawn, with_timeout
         job = locks.once(name, per=1)
+"""
 
+
+@pytest.mark.parametrize(
+    ("library", "wait"),
+    [
+        *itertools.product(
+            ["gevent", "eventlet"], ["with Timeout(0.001): sleep(3600)", "with_timeout(0.001, sleep, 3600)"]
+        ),
+        ("gevent", "spawn(sleep, 3600).get(timeout=0.001)"),
+        ("gevent", "from gevent.event import AsyncResult; AsyncResult().get(timeout=0.001)"),
+    ],
+)
+def test_a_timeout_within_the_work_is_a_failed_run(redis: Server, name: str, library: str, wait: str) -> None:
+    source = f"""
         def work():
             job.stop()
-            sleep(0.05)  # so that the timeout cannot have begun before `repeat`
-            with Timeout(0.01):
-                sleep(3600)
+            {wait}
 
         job.repeat(work)
     """
-    redis.run_python(source, name)
+    redis.run_python(GREEN_JOB.format(library) + source, name)
     assert redis.outcomes(name) == ["failed"]
 
 
 @pytest.mark.parametrize("library", ["gevent", "eventlet"])
-@pytest.mark.parametrize(
-    ("call", "timeout"),
-    [("job.repeat(work)", "3600"), ("job.repeat(work)", "0, False"), ("job(work)()", "3600")],
-)
-def test_a_timeout_around_a_job_interrupts_it(redis: Server, name: str, library, call, timeout) -> None:
+@pytest.mark.parametrize("call", ["job.repeat(work)", "job(work)()"])
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_timeout_around_a_job_interrupts_it(redis: Server, name: str, library, call, is_silent) -> None:
     source = f"""
-        import logging
-        logging.disable()
-        warnings.simplefilter("ignore")
-        from {library} import Timeout
-        job = locks.once(name, per=1)
+        from contextlib import ExitStack
 
         def work():
             job.stop()
-            raise Timeout({timeout})  # as a timer that was started before the run would
+            # The timeout starts only now, so that it cannot expire before the run.
+            around.enter_context(Timeout(0.001, {False if is_silent else None}))
+            time.sleep(0.05)  # this blocks the event loop, so the timeout is late
+            sleep(3600)
 
         try:
-            {call}
-            print("the timeout is lost")
+            with ExitStack() as around:
+                {call}
+                print("the timeout is lost")
         except Timeout:
             pass
     """
-    assert redis.run_python(source, name) == ""
-    assert redis.outcomes(name) == ["interrupted"]
-
-
-@pytest.mark.parametrize("library", ["gevent", "eventlet"])
-def test_a_timeout_around_repeat_ends_a_run_that_began_at_once(redis: Server, name: str, library) -> None:
-    source = f"""
-        import logging, types
-        logging.disable()
-        warnings.simplefilter("ignore")
-        from {library} import Timeout
-        job, now = locks.once(name, per=1), [0]
-        polylock._once.time = polylock._interruptions.time = types.SimpleNamespace(monotonic=lambda: now[0])
-
-        def work():
-            job.stop()
-            now[0] = 3600.001
-            raise Timeout(3600)  # as a timer that was started together with `repeat` would
-
-        try:
-            job.repeat(work)
-            print("the timeout is lost")
-        except Timeout:
-            pass
-    """
-    assert redis.run_python(source, name) == ""
+    assert redis.run_python(GREEN_JOB.format(library) + source, name) == ""
     assert redis.outcomes(name) == ["interrupted"]
 
 
