@@ -67,9 +67,15 @@ def is_plain_with(frame: FrameType | None) -> bool:
     return frame.f_globals.get("__name__") not in ("contextlib", "inspect")
 
 
-def is_forwarded(frame: FrameType | None) -> bool:
-    """Whether the `__enter__` of a wrapper has called this frame."""
-    return bool(frame and frame.f_back and frame.f_back.f_code.co_name in _ENTER)
+def forwarder(frame: FrameType | None, fallback: object) -> weakref.ref[object] | None:
+    """Returns the outermost wrapper whose `__enter__` has called this frame, or `fallback` in its place."""
+    found: weakref.ref[object] | None = None
+    while frame and (frame := frame.f_back) and frame.f_code.co_name in _ENTER:
+        try:
+            found = weakref.ref(frame.f_locals["self"])
+        except (KeyError, TypeError):
+            found = weakref.ref(fallback)
+    return found
 
 
 def wrappers(frame: FrameType | None) -> list[object]:

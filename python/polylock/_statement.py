@@ -18,9 +18,10 @@ class Statement:
     wrappers: Sequence[Callable[[], object]] = ()
     """References to the objects that have called `__enter__`. Only set if `is_manual` is true."""
     closer: Callable[[], object]
-    """A weak reference to what ends the block: its own `__exit__`, or the manager that a wrapper has entered.
+    """A weak reference to what ends the block: its own `__exit__`, or the wrapper that has entered it.
 
-    It dies if the program drops the result of `ExitStack.pop_all`. A bare call of `__enter__` has none.
+    It dies if the program drops that wrapper, or the result of `ExitStack.pop_all`. A bare call of
+    `__enter__` has none.
     """
 
     def __init__(self, stays_with_owner: bool, is_manual: bool = False) -> None:
@@ -36,8 +37,7 @@ class Statement:
         # The last lookup is stale if, for example, the program has only tested for `__exit__`.
         if statement is None or statement.closer() is None:
             statement = Statement(stays_with_owner=False, is_manual=True)
-            is_wrapped = _frames.is_forwarded(_frames.caller())
-            statement.closer = weakref.ref(manager) if is_wrapped else lambda: None
+            statement.closer = _frames.forwarder(_frames.caller(), manager) or (lambda: None)
         return statement
 
     @staticmethod

@@ -230,6 +230,20 @@ def test_a_bare_call_of_enter_does_not_keep_the_lock(who: str, pool) -> None:
     assert not guard.held and not lock.locked()
 
 
+@pytest.mark.parametrize("is_dropped_early", [False, True])
+def test_the_block_of_a_dropped_wrapper_does_not_keep_the_lock(is_dropped_early: bool, pool) -> None:
+    lock = LOCKS.lock("a")
+    wrappers = [Wrapper(lock)]
+    with receiving(guard := wrappers[0].__enter__(), pool) as finish:
+        if is_dropped_early:
+            wrappers.clear()
+        finish()
+    assert guard.held != is_dropped_early
+    wrappers.clear()
+    assert not guard.held
+    until(lambda: not lock.locked())
+
+
 @pytest.mark.parametrize("is_async", [False, True])
 def test_the_block_of_a_wrapper_keeps_the_lock_after_the_receivers_block(is_async: bool, pool) -> None:
     lock = LOCKS.lock("a")
