@@ -9,10 +9,11 @@ from typing import Any, ParamSpec, TypeVar, overload
 from . import _names, _native, _reports, _signals, _work
 from ._blocks import Blocks
 from ._calls import ask, ask_async, run
+from ._cancellations import Cancellations
 from ._errors import Closed
 from ._guard import Guard
 from ._hold import Hold
-from ._interruptions import Interruptions, cancellations, is_timeout_of_the_work
+from ._interruptions import Interruptions, is_timeout_of_the_work
 from ._logs import logger
 from ._request import Request
 
@@ -88,7 +89,7 @@ class Once(Blocks[Job | None]):
             ticker = _native.Ticker(self._job, self._lock)
             while ask(ticker.next):
                 if job := self._due(ask(ticker.begin)):
-                    with self._surviving() as interruptions, job, self._judging(interruptions):
+                    with self._surviving(Cancellations()) as interruptions, job, self._judging(interruptions):
                         job.check()
                         _work.returned(job, _work.finished(work, work()))
 
@@ -99,16 +100,16 @@ class Once(Blocks[Job | None]):
             ticker = _native.Ticker(self._job, self._lock)
             while await ask_async(ticker.next):
                 # Count before the next `await`, which delivers any cancellation that is still pending.
-                earlier = cancellations()
+                cancellations = Cancellations()
                 if not (job := self._due(await ask_async(ticker.begin))):
                     continue
-                with self._surviving(earlier) as interruptions:
+                with self._surviving(cancellations) as interruptions:
                     async with job:
-                        with self._judging(interruptions), _releasing_if_cancelled(job, interruptions):
+                        with self._judging(interruptions), _releasing_if_cancelled(job, cancellations):
                             job.check()
                             # A plain function has done its work by now, and must not count as failed.
                             if inspect.isawaitable(result := work()):
-                                _work.returned(job, await result)
+                                _work.returned(job, await cancellations.watch(result))
                             else:
                                 _work.returned(job, _work.finished(work, result))
 
@@ -155,10 +156,10 @@ class Once(Blocks[Job | None]):
         logger.info("the job %r is not repeated any more, because it was stopped", self._name)
 
     @contextlib.contextmanager
-    def _surviving(self, earlier_cancellations: int = 0) -> Iterator[Interruptions]:
+    def _surviving(self, cancellations: Cancellations) -> Iterator[Interruptions]:
         """Logs and suppresses a failure of the work, but lets an interruption through."""
         with _signals.watching() as signals:
-            interruptions = Interruptions(signals, earlier_cancellations)
+            interruptions = Interruptions(signals, cancellations)
             try:
                 yield interruptions
             except BaseException as error:
@@ -192,7 +193,7 @@ class Once(Blocks[Job | None]):
 
 
 @contextlib.contextmanager
-def _releasing_if_cancelled(job: Job, interruptions: Interruptions) -> Iterator[None]:
+def _releasing_if_cancelled(job: Job, cancellations: Cancellations) -> Iterator[None]:
     """Releases a cancelled job's lock, blocking for up to a second.
 
     We cannot await the release, because uvicorn ends its process before a cancelled task could finish.
@@ -200,6 +201,6 @@ def _releasing_if_cancelled(job: Job, interruptions: Interruptions) -> Iterator[
     try:
         yield
     except asyncio.CancelledError:
-        if job.held and interruptions.is_cancelled and (call := job._native.fail(True)):
+        if job.held and cancellations.is_cancelled and (call := job._native.fail(True)):
             call.wait(1000, is_urgent=True)
         raise

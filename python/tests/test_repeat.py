@@ -157,6 +157,44 @@ async def convert_a_cancellation_after_a_group() -> None:
     await convert_the_cancellation_of_another_task()
 
 
+async def fail_in_the_cleanup(interrupted) -> None:
+    try:
+        await interrupted
+    finally:
+        raise ConnectionError("the rollback has failed")
+
+
+async def fail_in_the_cleanup_of_a_timeout_after_a_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    async with asyncio.timeout(0):
+        await fail_in_the_cleanup(asyncio.Event().wait())
+
+
+async def fail_in_the_cleanup_of_a_cancelled_task_after_a_group() -> None:
+    with contextlib.suppress(Exception):
+        await fail_in_a_group()
+    await fail_in_the_cleanup(await_a_cancelled_task())
+
+
+@counts_cancellations
+@pytest.mark.parametrize("is_in_child", [False, True])
+def test_a_cancellation_after_a_group_ends_repeat_although_the_cleanup_fails(is_in_child: bool) -> None:
+    job = LOCKS.once("job", per=1)
+
+    async def work() -> None:
+        job.stop()
+        with contextlib.suppress(Exception):
+            await fail_in_a_group()
+        step = fail_in_the_cleanup(asyncio.Event().wait())
+        step = asyncio.create_task(step) if is_in_child else step
+        asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+        await step
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(job.repeat_async(work))
+
+
 @pytest.mark.parametrize(
     "failures",
     [
@@ -165,6 +203,8 @@ async def convert_a_cancellation_after_a_group() -> None:
         pytest.param([fail_in_a_second_group], marks=counts_cancellations),
         pytest.param([lose_a_lock_after_a_group], marks=counts_cancellations),
         pytest.param([convert_a_cancellation_after_a_group], marks=counts_cancellations),
+        pytest.param([fail_in_the_cleanup_of_a_timeout_after_a_group], marks=counts_cancellations),
+        pytest.param([fail_in_the_cleanup_of_a_cancelled_task_after_a_group], marks=counts_cancellations),
         [convert_the_cancellation_of_another_task],
     ],
 )
