@@ -25,6 +25,8 @@ class Cancellations:
         self._earlier = _count()
         self._delivered = weakref.WeakValueDictionary[int, BaseException]()
         """The exception that has delivered each cancellation to the work, by its position in the count."""
+        self._latest = 0
+        """The position of the cancellation that was delivered last."""
 
     @property
     def is_cancelled(self) -> bool:
@@ -39,40 +41,49 @@ class Cancellations:
             return False
         if error.__suppress_context__ and (_MAY_MISCOUNT or isinstance(error, LockLost)):
             return False
-        return not _MAY_MISCOUNT or any(self._delivered.get(it + 1) is cause for it in range(_count()))
+        return not _MAY_MISCOUNT or any(self._delivered.get(it) is cause for it in range(_count()))
 
     async def watch(self, work: Awaitable[T]) -> T:
+        """Awaits the work, and notes its cancellations if the count cannot be trusted."""
+
         async def coroutine() -> T:
             return await work
 
-        return await (self._note_deliveries(coroutine()) if _MAY_MISCOUNT else work)
+        try:
+            return await (self._note_deliveries(coroutine()) if _MAY_MISCOUNT else work)
+        except BaseException as error:
+            # If the work has swallowed the latest one, that may be the one that is left in the count.
+            if not any(it is self._delivered.get(self._latest) for it in contexts(error)):
+                self._delivered.clear()
+            raise
 
     @types.coroutine
     def _note_deliveries(self, work: Coroutine[Any, None, T]) -> Generator[Any, None, T]:
-        """Acts as `await work`, but sees the exceptions that asyncio throws into it."""
-        thrown: BaseException | None = None
+        """Acts as `await work`, but sees the exceptions that asyncio throws into it.
+
+        No variable keeps an exception or its future, because the traceback would then keep itself alive.
+        """
+        thrown: list[BaseException] = []
+        before = self._earlier
         while True:
-            before = _count()
             try:
-                future = work.send(None) if thrown is None else work.throw(thrown)
+                future = [work.throw(thrown.pop()) if thrown else work.send(None)]
             except StopIteration as stop:
                 return cast(T, stop.value)
-            finally:
-                thrown = None
             before = min(before, _count())
             try:
-                yield future
+                yield future.pop()
             except BaseException as error:
-                thrown = error
-                if _count() > before:
-                    self._note(error)
+                thrown.append(error)
+                self._note(error, range(before, _count()))
+            before = _count()
 
-    def _note(self, error: BaseException) -> None:
+    def _note(self, error: BaseException, positions: range) -> None:
         # An awaited task may have converted the cancellation already.
-        for cause in contexts(error):
-            if isinstance(cause, asyncio.CancelledError):
-                self._delivered[_count()] = cause
-                return
+        cause = next((it for it in contexts(error) if isinstance(it, asyncio.CancelledError)), None)
+        if cause is not None and positions:
+            self._delivered.update(dict.fromkeys(positions, cause))
+            self._latest = positions[-1]
 
 
 def contexts(error: BaseException | None) -> Iterator[BaseException]:

@@ -3,9 +3,12 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import gc
 import itertools
+import logging
 import signal
 import sys
+import weakref
 
 import click
 import pytest
@@ -177,6 +180,62 @@ async def fail_in_the_cleanup_of_a_cancelled_task_after_a_group() -> None:
     await fail_in_the_cleanup(await_a_cancelled_task())
 
 
+async def fail_after_a_group_in_the_cleanup_of_a_timeout() -> None:
+    async def step() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            with contextlib.suppress(Exception):
+                await fail_in_a_group()
+
+    async with asyncio.timeout(0):
+        await fail_in_the_cleanup(step())
+
+
+@counts_cancellations
+@pytest.mark.parametrize("when", ["before the coroutine", "together with a timeout"])
+def test_a_cancellation_ends_repeat_whenever_it_arrives(when: str) -> None:
+    job = LOCKS.once("job", per=1)
+
+    async def time_out() -> None:
+        async with asyncio.timeout(0):
+            asyncio.get_running_loop().call_soon(asyncio.current_task().cancel)
+            await asyncio.Event().wait()
+
+    def work():
+        job.stop()
+        if when == "together with a timeout":
+            return fail_in_the_cleanup(time_out())
+        asyncio.current_task().cancel()
+        return fail_in_the_cleanup(asyncio.sleep(3600))
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(job.repeat_async(work))
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="only the garbage collector frees it there")
+def test_a_failed_run_drops_its_variables() -> None:
+    job, variables = LOCKS.once("job", per=1), weakref.WeakSet()
+
+    async def work() -> None:
+        job.stop()
+        variables.add(event := asyncio.Event())
+        await asyncio.create_task(asyncio.wait_for(asyncio.Event().wait(), 0))
+        event.set()
+
+    async def main() -> None:
+        await job.repeat_async(work)
+        assert not variables
+
+    logging.disable()  # pytest would keep the logged traceback
+    gc.disable()
+    try:
+        asyncio.run(main())
+    finally:
+        gc.enable()
+        logging.disable(logging.NOTSET)
+
+
 @counts_cancellations
 @pytest.mark.parametrize("is_in_child", [False, True])
 def test_a_cancellation_after_a_group_ends_repeat_although_the_cleanup_fails(is_in_child: bool) -> None:
@@ -205,6 +264,7 @@ def test_a_cancellation_after_a_group_ends_repeat_although_the_cleanup_fails(is_
         pytest.param([convert_a_cancellation_after_a_group], marks=counts_cancellations),
         pytest.param([fail_in_the_cleanup_of_a_timeout_after_a_group], marks=counts_cancellations),
         pytest.param([fail_in_the_cleanup_of_a_cancelled_task_after_a_group], marks=counts_cancellations),
+        pytest.param([fail_after_a_group_in_the_cleanup_of_a_timeout], marks=counts_cancellations),
         [convert_the_cancellation_of_another_task],
     ],
 )
