@@ -68,14 +68,13 @@ def is_plain_with(frame: FrameType | None) -> bool:
 
 
 def forwarder(frame: FrameType | None, fallback: object) -> weakref.ref[object] | None:
-    """Returns the outermost wrapper whose `__enter__` has called this frame, or `fallback` in its place."""
-    found: weakref.ref[object] | None = None
-    while frame and (frame := frame.f_back) and frame.f_code.co_name in _ENTER:
-        try:
-            found = weakref.ref(frame.f_locals["self"])
-        except (KeyError, TypeError):
-            found = weakref.ref(fallback)
-    return found
+    """Returns the wrapper whose `__enter__` has called this frame, or `fallback` if it cannot be tracked."""
+    if not (frame and frame.f_back and frame.f_back.f_code.co_name in _ENTER):
+        return None
+    try:
+        return weakref.ref(frame.f_back.f_locals["self"])
+    except (KeyError, TypeError):
+        return weakref.ref(fallback)
 
 
 def wrappers(frame: FrameType | None) -> list[object]:

@@ -230,6 +230,16 @@ def test_a_bare_call_of_enter_does_not_keep_the_lock(who: str, pool) -> None:
     assert not guard.held and not lock.locked()
 
 
+def test_the_block_of_a_wrapper_outlives_the_wrapper_around_it(pool) -> None:
+    wrapper = Wrapper(LOCKS.lock("a"))
+    guard = Wrapper(wrapper).__enter__()
+    with receiving(guard, pool) as finish:
+        finish()
+    assert guard.held
+    wrapper.__exit__(None, None, None)
+    assert not guard.held
+
+
 @pytest.mark.parametrize("is_dropped_early", [False, True])
 def test_the_block_of_a_dropped_wrapper_does_not_keep_the_lock(is_dropped_early: bool, pool) -> None:
     lock = LOCKS.lock("a")
