@@ -6,10 +6,10 @@ import asyncio
 import sys
 import types
 import weakref
-from collections.abc import Awaitable, Coroutine, Generator, Iterator
+from collections.abc import Awaitable, Coroutine, Generator
 from typing import Any, TypeVar, cast
 
-from ._errors import LockLost
+from ._errors import LockLost, contexts
 from ._owner import current_task
 
 T = TypeVar("T")
@@ -84,15 +84,6 @@ class Cancellations:
         if cause is not None and positions:
             self._delivered.update(dict.fromkeys(positions, cause))
             self._latest = positions[-1]
-
-
-def contexts(error: BaseException | None) -> Iterator[BaseException]:
-    """Yields `error`, then the exception that was being handled when it was raised, and so on."""
-    seen = set()
-    while error is not None and id(error) not in seen:
-        seen.add(id(error))
-        yield error
-        error = error.__context__
 
 
 def _count() -> int:

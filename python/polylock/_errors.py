@@ -1,5 +1,7 @@
 """The exceptions. The native module finds them here by name."""
 
+from collections.abc import Iterator
+
 
 class Error(Exception):
     """The base class of polylock's exceptions. No message contains a password."""
@@ -43,3 +45,12 @@ class InvalidArgument(Error, ValueError):
 
 class Stale(Error):
     """An internal signal to repeat a call that a fork has inherited, or whose grant was not collected."""
+
+
+def contexts(error: BaseException | None) -> Iterator[BaseException]:
+    """Yields `error`, then the exception that was being handled when it was raised, and so on."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        yield error
+        error = error.__context__

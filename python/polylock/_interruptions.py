@@ -8,7 +8,8 @@ import sys
 
 from . import _signals
 from ._calls import is_exiting
-from ._cancellations import Cancellations, contexts
+from ._cancellations import Cancellations
+from ._errors import contexts
 
 
 class Interruptions:
