@@ -16,7 +16,7 @@ from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from typing import Any
 
-from ._errors import Error
+from ._errors import Error, contexts
 from ._hold import Hold, inherited, take_interchangeable
 from ._logs import logger
 from ._owner import current_task
@@ -153,13 +153,7 @@ class Acquired:
 
     def _is_handling_refusal(self) -> bool:
         """Whether the caller is in an `except` or `finally` block because `acquire` has failed."""
-        error, seen = sys.exc_info()[1], set()
-        while error is not None and id(error) not in seen:
-            if vars(error).get("_polylock_refused_by") == id(self):
-                return True
-            seen.add(id(error))
-            error = error.__context__
-        return False
+        return any(vars(it).get("_polylock_refused_by") == id(self) for it in contexts(sys.exc_info()[1]))
 
     def _add(self, hold: Hold, task: Requester | None) -> None:
         self._holds[hold] = task
