@@ -24,6 +24,7 @@ mod exclusion;
 mod generated_docs;
 mod holder;
 mod home;
+mod interface;
 mod job_life;
 mod jobs;
 mod json_log;
@@ -35,7 +36,7 @@ mod outage;
 #[cfg(all(target_os = "linux", feature = "all"))]
 mod power_cuts;
 mod race;
-mod releases;
+
 mod repeat;
 mod round_trips;
 mod run;
