@@ -2,8 +2,8 @@
 
 const NOTE: &str = "
 `cargo test` runs the tests that need no server. Besides the tests that it reports as ignored,
-it leaves out those of the network backends, of upgrades, of the generated documentation,
-and the programs written for releases before 0.1.3. These commands run the rest:
+it leaves out those of the network backends, of upgrades and of the generated documentation.
+These commands run the rest:
 
     cargo xtask test                                  # the tests on real servers
     cargo xtask test kubernetes s3 mysql-8.4 python   # the tests that need conda-forge or PyPI

@@ -2,7 +2,7 @@
 
 use lock_conformance::{Server, servers::Etcd};
 
-use crate::sample::{Sample, check_job};
+use crate::sample::{COMPLETE, Sample, check_job, check_records, unescaped};
 
 #[test]
 fn the_keys_of_0_1_0_open() {
@@ -12,6 +12,14 @@ fn the_keys_of_0_1_0_open() {
 #[test]
 fn the_keys_of_0_1_1_open() {
     check_job(&url(&opens("0.1.1/etcd.txt"), ""));
+}
+
+#[test]
+fn the_keys_of_later_releases_open() {
+    for release in COMPLETE {
+        let server = opens(&format!("{release}/etcd.txt"));
+        check_records(&url(&server, ""));
+    }
 }
 
 fn opens(file: &str) -> Etcd {
@@ -24,7 +32,7 @@ fn opens(file: &str) -> Etcd {
     let lease = granted.split(' ').nth(1).unwrap();
     for row in sample.rows() {
         let lease = if row[0].contains("/%record/") { "0" } else { lease };
-        server.command(&["put", "--lease", lease, row[0], row[1]]).unwrap();
+        server.command(&["put", "--lease", lease, row[0], &unescaped(row[1])]).unwrap();
     }
     sample.check_locks(&url(&server, ""), || drop(server.command(&["lease", "revoke", lease]).unwrap()));
     server
@@ -36,29 +44,12 @@ fn url(server: &Etcd, prefix: &str) -> String {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_everything, excludes, follows},
-        version::{
-            V0_1_0,
-            Version::{self, Current},
-            test_each_release,
-        },
-    };
-
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
-        let server = Etcd::start().unwrap();
-        check_everything(release, &[url(&server, ""), url(&server, "/app/locks")]);
-    }
+    use crate::side_by_side::check_everything;
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn this_version_follows_0_1_0() {
+    fn the_last_release_runs_beside_this_version() {
         let server = Etcd::start().unwrap();
-        follows(&url(&server, ""), V0_1_0, Current);
-        excludes(&url(&server, ""), V0_1_0, Current);
-        // With a prefix, 0.1.0 and this version use different keys, and do not exclude each other.
-        follows(&url(&server, "/app/locks"), V0_1_0, Current);
+        check_everything(&[url(&server, ""), url(&server, "/app/locks")]);
     }
 }

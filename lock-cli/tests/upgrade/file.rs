@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::{
     lock::Lock,
     managed_jobs,
-    sample::{FREE, HELD, POOL, READ, Sample, check_history, check_job},
+    sample::{COMPLETE, FREE, HELD, POOL, READ, Sample, check_history, check_job, check_records},
     version::Version::Current,
 };
 
@@ -42,14 +42,26 @@ fn the_files_of_0_1_3_open() {
     managed_jobs::check_sample(&url(&opens_with_shares_and_history("0.1.3/file.txt")));
 }
 
+#[test]
+fn the_files_of_later_releases_open() {
+    for release in COMPLETE {
+        check_records(&url(&opens_with_shares(&format!("{release}/file.txt"))));
+    }
+}
+
 fn opens_with_shares_and_history(file: &str) -> TempDir {
+    let directory = opens_with_shares(file);
+    check_history(&url(&directory));
+    check_job(&url(&directory));
+    directory
+}
+
+fn opens_with_shares(file: &str) -> TempDir {
     let directory = opens(file);
     let shared = [READ, POOL].map(|name| [format!("{name}.lock"), format!("{name}.claims")]).concat();
     lease_for(&directory, &shared, HOUR);
     let end_leases = || lease_for(&directory, &shared, Duration::ZERO);
     Sample::read(file).check_shares(&url(&directory), end_leases);
-    check_history(&url(&directory));
-    check_job(&url(&directory));
     directory
 }
 
@@ -230,101 +242,12 @@ fn formats(directory: &TempDir) -> Vec<String> {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_everything, follows, waits_through_renewals},
-        version::{V0_1_0, V0_1_1, Version, test_each_release},
-    };
+    use crate::side_by_side::check_everything;
 
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_last_release_runs_beside_this_version() {
         let directories = [empty_directory(), empty_directory()];
-        check_everything(release, &directories.each_ref().map(url));
-    }
-
-    /// The flags of a reader whose lease is longer than any test waits.
-    const READER: &[&str] = &["--shared", "--ttl=5m"];
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn a_writer_of_0_1_1_waits_for_the_last_reader() {
-        for first_to_leave in [0, 1] {
-            let directory = empty_directory();
-            let lock = Lock::new(&url(&directory), FREE);
-            lock.take(V0_1_1);
-            let mut readers = Vec::new();
-            for _ in 0..2 {
-                readers.push(lock.hold(Current, READER));
-                lock.assert_busy(V0_1_1);
-            }
-            let writer = lock.wait(V0_1_1, &[]);
-            readers.remove(first_to_leave).succeeds();
-            lock.assert_busy(V0_1_1);
-            readers.remove(0).succeeds();
-            writer.succeeds();
-            assert_eq!(lock.history(), "begin 1\nend\nbegin 2\nbegin 3\nend\nend\nbegin 4\nend\n");
-        }
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn readers_wait_for_a_writer_of_0_1_1() {
-        let directory = empty_directory();
-        let lock = Lock::new(&url(&directory), FREE);
-        let writer = lock.hold(V0_1_1, &["--ttl=5m"]);
-        let readers = [(); 2].map(|()| lock.wait(Current, READER));
-        writer.succeeds();
-        readers.into_iter().for_each(|reader| reader.succeeds());
-        assert!(lock.history().starts_with("begin 1\nend\n"), "{}", lock.history());
-    }
-
-    /// The test kills the readers by dropping their `Run` values.
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn a_writer_of_0_1_1_gets_the_lock_of_killed_readers() {
-        let directory = empty_directory();
-        let lock = Lock::new(&url(&directory), FREE);
-        let [first, second, last] = [(); 3].map(|()| lock.hold(Current, READER));
-        drop(last);
-        lock.assert_busy(V0_1_1);
-        let mut writer = lock.wait(V0_1_1, &[]);
-        writer.until("waits for two holders", |_| {
-            let status = Current.command().args(["status", FREE, "--url", &url(&directory)]).output();
-            String::from_utf8_lossy(&status.unwrap().stdout).contains("2 holders")
-        });
-        first.succeeds();
-        lock.assert_busy(V0_1_1);
-        // Only one reader is left, so killing its process frees the lock at once.
-        drop(second);
-        writer.succeeds();
-
-        // If readers in several processes are killed, 0.1.1 must wait for their leases to end.
-        drop([(); 2].map(|()| lock.hold(Current, &["--shared", "--ttl=9s"])));
-        lock.wait(V0_1_1, &[]).succeeds();
-        let history = lock.history();
-        let tokens: Vec<_> = history.lines().filter_map(|line| line.strip_prefix("begin ")).collect();
-        assert_eq!(tokens, ["1", "2", "3", "4", "5", "6", "7"]);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn this_version_follows_0_1_0() {
-        let directory = empty_directory();
-        follows(&url(&directory), V0_1_0, Current);
-        waits_through_renewals(&url(&directory), V0_1_0, Current);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_1_uses_a_converted_file_and_0_1_0_refuses_it() {
-        let directory = empty_directory();
-        let lock = Lock::new(&url(&directory), FREE);
-        lock.take(V0_1_0);
-        let holder = lock.hold(Current, &[]);
-        lock.refusal(V0_1_0);
-        lock.assert_busy(V0_1_1);
-        holder.succeeds();
-        lock.take(V0_1_1);
-        lock.check_history();
+        check_everything(&directories.each_ref().map(url));
     }
 }

@@ -1,7 +1,7 @@
-//! What a release has stored opens in this version, and both run side by side.
+//! What any release has stored opens in this version, and the last release can run beside it.
 //!
-//! Each backend has a module. Its tests open the [samples](sample) of each release. Those in `full` run the commands of
-//! the releases, which they expect at `$POLYLOCK_RELEASES/NUMBER/polylock`.
+//! Each backend has a module. Its tests open the [samples](sample) of each release. Those in `full` run the command of
+//! the last release, which they expect at `$POLYLOCK_LAST_RELEASE`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod documents;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::{
     lock::Lock,
-    version::Version::{self, Current},
+    version::Version::{self, Current, Last},
 };
 
 /// The length of a day in seconds.
@@ -37,9 +37,9 @@ pub(crate) fn check_sample(url: &str) {
 }
 
 /// Checks that each version obeys the other's pauses and retry delays, and can forget the other's jobs.
-pub(crate) fn check_side_by_side(release: Version, url: &str) {
+pub(crate) fn check_side_by_side(url: &str) {
     let flags = ["--once", "v1", "--retry-after", "1h"];
-    for (first, second) in [(release, Current), (Current, release)] {
+    for (first, second) in [(Last, Current), (Current, Last)] {
         let name = format!("managed {first:?}");
         let lock = Lock::new(url, &name);
         let mut failing = first.command();
@@ -67,34 +67,4 @@ fn job(version: Version, url: &str, name: &str) -> Value {
 fn manage(version: Version, url: &str, subcommand: &str, name: &str) {
     let output = version.command().args([subcommand, name, "--url", url]).output().unwrap();
     assert!(output.status.success(), "{version:?} {subcommand}: {output:?}");
-}
-
-mod full {
-    use std::{thread::sleep, time::Duration};
-
-    use super::*;
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn a_long_key_keeps_its_retry_delay_in_a_history_of_0_1_7() {
-        let (folder, old) = (tempfile::tempdir().unwrap(), Version::Release("v0_1_7"));
-        let url = format!("file://{}/locks", folder.path().display());
-        let run = |version: Version, part: u32, rest: &[&str]| {
-            let key = format!("--once=/srv/incoming/customers/2027-01/part-{part}.csv");
-            version
-                .command()
-                .args(["run", "job", "--url", &url, "--retry-after=1h", &key])
-                .args(rest)
-                .output()
-                .unwrap()
-        };
-        run(old, 1, &["false"]);
-        let before = run(Current, 1, &["--dry-run", "true"]);
-        assert!(format!("{before:?}").contains("it has failed, and waits until"), "{before:?}");
-        // That time is shown in whole seconds.
-        sleep(Duration::from_secs(1));
-        run(old, 2, &["false"]);
-        assert!(run(old, 3, &["true"]).status.success());
-        assert_eq!(run(Current, 1, &["--dry-run", "true"]), before);
-    }
 }

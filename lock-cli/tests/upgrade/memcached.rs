@@ -2,11 +2,16 @@
 
 use lock_conformance::{Server, servers::Memcached};
 
-use crate::sample::Sample;
+use crate::sample::{COMPLETE, Sample};
 
 #[test]
-fn the_items_of_0_1_1_open() {
-    let (sample, server) = (Sample::read("0.1.1/memcached.txt"), Memcached::start().unwrap());
+fn the_items_of_all_releases_open() {
+    opens("0.1.1");
+    COMPLETE.into_iter().for_each(opens);
+}
+
+fn opens(release: &str) {
+    let (sample, server) = (Sample::read(&format!("{release}/memcached.txt")), Memcached::start().unwrap());
     for row in sample.rows() {
         let set = format!("set {} 0 3600 {}\r\n{}", row[0], row[1].len(), row[1]);
         assert_eq!(server.command(&[&set]).unwrap(), "STORED");
@@ -16,15 +21,12 @@ fn the_items_of_0_1_1_open() {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::check_locks,
-        version::{Version, test_each_release},
-    };
+    use crate::side_by_side::check_locks;
 
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_last_release_runs_beside_this_version() {
         let server = Memcached::start().unwrap();
-        check_locks(release, &[server.url(None), server.url(None) + "?prefix=app:"]);
+        check_locks(&[server.url(None), server.url(None) + "?prefix=app:"]);
     }
 }

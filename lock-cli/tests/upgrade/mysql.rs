@@ -4,7 +4,7 @@ use lock_conformance::{Server, servers::Mysql};
 
 use crate::{
     lock::Lock,
-    sample::{FREE, HELD, Sample, check_history, check_job},
+    sample::{COMPLETE, FREE, HELD, Sample, check_history, check_job, check_records},
     side_by_side::check_sharing,
     version::Version::Current,
 };
@@ -21,7 +21,12 @@ fn the_tables_of_all_releases_open_on_mariadb() {
 
 /// Runs all checks on one server, because starting a server takes longer than the checks.
 fn check_samples(server: &Mysql) {
-    the_tables_of_0_1_2_open(server);
+    for release in COMPLETE {
+        check_records(&opens_with_shares(server, release));
+    }
+    let url = opens_with_shares(server, "0.1.2");
+    check_history(&url);
+    check_job(&url);
     the_tables_of_0_1_1_open(server);
     the_tables_of_0_1_0_are_converted(server);
     many_clients_convert_at_once(server);
@@ -30,9 +35,11 @@ fn check_samples(server: &Mysql) {
     nothing_is_converted_beside_a_foreign_table(server);
 }
 
-fn the_tables_of_0_1_2_open(server: &Mysql) {
-    let database = Database::new(server, "v0_1_2");
-    let sample = database.restore("0.1.2/mysql.sql");
+/// Checks the locks of a release's sample, and returns the URL of its database.
+fn opens_with_shares(server: &Mysql, release: &str) -> String {
+    let name = format!("v{}", release.replace('.', "_"));
+    let database = Database::new(server, &name);
+    let sample = database.restore(&format!("{release}/mysql.sql"));
     database.sql("UPDATE polylock_record SET written = UTC_TIMESTAMP()");
     let lease_shares_until = |time: &str| {
         database.sql(&format!(
@@ -43,8 +50,7 @@ fn the_tables_of_0_1_2_open(server: &Mysql) {
     lease_shares_until("UTC_TIMESTAMP() + INTERVAL 1 HOUR");
     sample.check_shares(&database.url(), || lease_shares_until("'1970-01-01'"));
     database.check_locks(&sample);
-    check_history(&database.url());
-    check_job(&database.url());
+    database.url()
 }
 
 fn the_tables_of_0_1_1_open(server: &Mysql) {
@@ -157,10 +163,7 @@ impl<'a> Database<'a> {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_cleanup, check_everything, check_readers, follows, waits_through_renewals},
-        version::{V0_1_0, V0_1_1, V0_1_4, Version, test_each_release},
-    };
+    use crate::side_by_side::check_everything;
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
@@ -171,51 +174,9 @@ mod full {
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_gets_larger_tokens_after_an_early_cleanup() {
-        let server = Mysql::mariadb(&[]).unwrap();
-        let database = Database::new(&server, "app");
-        check_cleanup(V0_1_4, &database.url(), ["polylock", "fence"], |text| database.sql(text));
-    }
-
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
+    fn the_last_release_runs_beside_this_version() {
         let server = Mysql::mariadb(&["--max-connections=300"]).unwrap();
-        check_everything(release, &urls(&server));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn a_writer_of_0_1_1_takes_turns_with_readers() {
-        let server = Mysql::mariadb(&[]).unwrap();
-        let url = Database::new(&server, "app").url();
-        Lock::new(&url, FREE).take(V0_1_1);
-        check_readers(V0_1_1, &url);
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn this_version_follows_0_1_0() {
-        let server = Mysql::mariadb(&[]).unwrap();
-        for url in urls(&server) {
-            follows(&url, V0_1_0, Current);
-        }
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_0_keeps_its_lock_through_the_conversion_and_goes_on_beside_0_1_1() {
-        let server = Mysql::mariadb(&[]).unwrap();
-        let url = Database::new(&server, "app").url();
-        waits_through_renewals(&url, V0_1_0, Current);
-        let lock = Lock::new(&url, FREE);
-        let holder = lock.hold(Current, &[]);
-        lock.assert_busy(V0_1_0);
-        lock.assert_busy(V0_1_1);
-        holder.succeeds();
-        lock.take(V0_1_0);
-        lock.take(V0_1_1);
-        lock.check_history();
+        check_everything(&urls(&server));
     }
 
     fn urls(server: &Mysql) -> [String; 2] {

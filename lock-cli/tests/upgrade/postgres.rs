@@ -7,14 +7,15 @@ use polylock::blocking::{self, GuardExt};
 
 use crate::{
     managed_jobs,
-    sample::{Sample, check_history, check_job},
+    sample::{COMPLETE, Sample, check_history, check_job, check_records},
     side_by_side::check_sharing,
 };
 
 #[test]
 fn the_schema_of_0_1_1_opens() {
     let (sample, server) = restore("0.1.1/postgres.sql");
-    check_locks_and_job(&sample, &server);
+    check_locks(&sample, &server);
+    check_job(&url(&server));
     check_sharing(&url(&server));
 }
 
@@ -35,6 +36,14 @@ fn the_schema_of_0_1_4_opens() {
     check_copied_record(&url(&server)).unwrap();
 }
 
+#[test]
+fn the_schemas_of_later_releases_open() {
+    for release in COMPLETE {
+        let server = opens_with_shares(&format!("{release}/postgres.sql"));
+        check_records(&url(&server));
+    }
+}
+
 /// Checks that a second copy updates the record that the release has copied, instead of reporting a conflict.
 fn check_copied_record(url: &str) -> polylock::Result<()> {
     let source = blocking::connect("memory:?ttl=1h&request_timeout=1h")?.lock("cursor")?;
@@ -47,6 +56,13 @@ fn check_copied_record(url: &str) -> polylock::Result<()> {
 }
 
 fn opens_with_shares_and_history(file: &str) -> Postgres {
+    let server = opens_with_shares(file);
+    check_history(&url(&server));
+    check_job(&url(&server));
+    server
+}
+
+fn opens_with_shares(file: &str) -> Postgres {
     let (sample, server) = restore(file);
     let lease_shares_until = |time: &str| {
         let update = format!(
@@ -57,8 +73,7 @@ fn opens_with_shares_and_history(file: &str) -> Postgres {
     };
     lease_shares_until("now() + interval '1 hour'");
     sample.check_shares(&url(&server), || lease_shares_until("'epoch'"));
-    check_history(&url(&server));
-    check_locks_and_job(&sample, &server);
+    check_locks(&sample, &server);
     server
 }
 
@@ -72,10 +87,9 @@ fn restore(file: &str) -> (Sample, Postgres) {
     (sample, server)
 }
 
-fn check_locks_and_job(sample: &Sample, server: &Postgres) {
+fn check_locks(sample: &Sample, server: &Postgres) {
     let url = url(server);
     sample.check_locks(&url, || drop(server.sql("UPDATE polylock.locks SET deadline = 'epoch'").unwrap()));
-    check_job(&url);
 }
 
 fn url(server: &Postgres) -> String {
@@ -84,34 +98,13 @@ fn url(server: &Postgres) -> String {
 
 mod full {
     use super::*;
-    use crate::{
-        lock::Lock,
-        sample::FREE,
-        side_by_side::{check_cleanup, check_everything, check_readers},
-        version::{V0_1_1, V0_1_4, Version, test_each_release},
-    };
+    use crate::side_by_side::check_everything;
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn v0_1_4_gets_larger_tokens_after_an_early_cleanup() {
-        let server = Postgres::start(&[]).unwrap();
-        check_cleanup(V0_1_4, &url(&server), ["polylock.locks", "token"], |text| server.sql(text).unwrap());
-    }
-
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
+    fn the_last_release_runs_beside_this_version() {
         let server = Postgres::start(&["max_connections=300"]).unwrap();
-        check_everything(release, &urls(&server));
-    }
-
-    #[test]
-    #[ignore = "slow: run `cargo xtask test --full`"]
-    fn a_writer_of_0_1_1_takes_turns_with_readers() {
-        let server = Postgres::start(&[]).unwrap();
-        let url = url(&server);
-        Lock::new(&url, FREE).take(V0_1_1);
-        check_readers(V0_1_1, &url);
+        check_everything(&urls(&server));
     }
 
     fn urls(server: &Postgres) -> [String; 2] {

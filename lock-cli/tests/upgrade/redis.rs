@@ -4,7 +4,7 @@ use lock_conformance::{Server, servers::Redis};
 
 use crate::{
     lock::Lock,
-    sample::{HELD, Sample, check_job},
+    sample::{COMPLETE, HELD, Sample, check_job, check_records, unescaped},
     version::Version::Current,
 };
 
@@ -18,12 +18,19 @@ fn the_keys_of_0_1_1_open() {
     check_job(&opens("0.1.1/redis.txt").url(None));
 }
 
-#[cfg(feature = "redis")]
+#[test]
+fn the_keys_of_later_releases_open() {
+    for release in COMPLETE {
+        let server = opens(&format!("{release}/redis.txt"));
+        check_records(&server.url(None));
+    }
+}
+
 #[test]
 fn the_long_job_list_of_0_1_3_opens() {
     let server = Redis::start(&[]).unwrap();
     for row in Sample::read("0.1.3/redis-job-list.txt").rows() {
-        server.command(&[row[0], row[1], &row[2].replace("\\n", "\n")]).unwrap();
+        server.command(&[row[0], row[1], &unescaped(row[2])]).unwrap();
     }
     let locks =
         polylock::blocking::connect(&(server.url(None) + "?request_timeout=1m&connect_timeout=1m")).unwrap();
@@ -50,7 +57,8 @@ fn a_list_of_another_program_is_not_taken_for_an_old_queue() {
 fn opens(file: &str) -> Redis {
     let (sample, server) = (Sample::read(file), Redis::start(&[]).unwrap());
     for row in sample.rows() {
-        server.command(&row).unwrap();
+        let value = unescaped(row[2]);
+        server.command(&[&[row[0], row[1], &value], &row[3..]].concat()).unwrap();
     }
     sample.check_locks(&server.url(None), || drop(server.command(&["DEL", "polylock:{backup}"]).unwrap()));
     server
@@ -58,32 +66,19 @@ fn opens(file: &str) -> Redis {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_everything, check_periods, excludes, follows},
-        version::{V0_1_0, Version, test_each_release},
-    };
+    use crate::side_by_side::{check_everything, check_periods};
 
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_last_release_runs_beside_this_version() {
         let server = Redis::start(&[]).unwrap();
-        check_everything(release, &urls(&server));
-    }
-
-    test_each_release!(shares_periods_in_every_time_zone, v0_1_1);
-
-    fn shares_periods_in_every_time_zone(release: Version) {
-        check_periods(release, &Redis::start(&[]).unwrap().url(None));
+        check_everything(&urls(&server));
     }
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn this_version_follows_0_1_0() {
-        let server = Redis::start(&[]).unwrap();
-        for url in urls(&server) {
-            follows(&url, V0_1_0, Current);
-            excludes(&url, V0_1_0, Current);
-        }
+    fn the_last_release_shares_periods_in_every_time_zone() {
+        check_periods(&Redis::start(&[]).unwrap().url(None));
     }
 
     fn urls(server: &Redis) -> [String; 2] {

@@ -2,9 +2,13 @@
 
 use std::{fs, path::Path};
 
+use polylock::blocking::GuardExt;
 use serde_json::{Value, json};
 
-use crate::{lock::Lock, version::Version::Current};
+use crate::{lock::Lock, managed_jobs, version::Version::Current};
+
+/// The releases whose samples have every kind of job, and a record, on every backend that can store them.
+pub(crate) const COMPLETE: [&str; 2] = ["0.1.7", "0.1.10"];
 
 /// The lock that was taken and released.
 pub(crate) const FREE: &str = "orders/42";
@@ -94,9 +98,35 @@ pub(crate) fn check_history(url: &str) {
     assert_eq!(column(&jobs[0]["runs"], "exit_code"), json!([0, 3]));
     assert_eq!(column(&jobs[0]["runs"], "attempt"), json!([2, 1]));
     assert_eq!(column(&jobs[0]["runs"], "key"), json!(["v1", "v1"]));
-    // These timestamps are the beginnings of 2026 and 2027.
-    assert_eq!(column(&jobs[1]["runs"], "slot"), json!([1_767_225_600]));
-    assert_eq!(jobs[1]["next"]["at"], 1_798_761_600);
+    // These timestamps are the beginnings of 2026, 2027 and 2028.
+    let times = json!([column(&jobs[1]["runs"], "slot"), jobs[1]["next"]["at"]]);
+    assert!(
+        [json!([[1_767_225_600], 1_798_761_600]), json!([[1_798_761_600], 1_830_297_600])].contains(&times)
+    );
+}
+
+/// Checks the jobs, the pauses and the record of a [complete](COMPLETE) sample.
+pub(crate) fn check_records(url: &str) {
+    check_history(url);
+    check_job(url);
+    managed_jobs::check_sample(url);
+    let daily = &Current.json(url, &["jobs", "daily"])[0];
+    assert_eq!(
+        (column(&daily["runs"], "result"), &daily["last_done"]["by"]),
+        (json!(["done"]), &json!("web-1"))
+    );
+
+    let separator = if url.contains('?') { '&' } else { '?' };
+    let locks = polylock::blocking::connect(&format!("{url}{separator}request_timeout=1m")).unwrap();
+    let cursor = locks.lock("cursor").unwrap();
+    let record = cursor.read_record().unwrap().expect("the record is gone");
+    assert_eq!(record.value, b"first");
+    assert!(cursor.acquire().unwrap().blocking_replace_record(record.version, "second").unwrap().is_some());
+}
+
+/// Restores the newlines of a field in a sample of Redis, etcd or ZooKeeper.
+pub(crate) fn unescaped(field: &str) -> String {
+    field.replace("\\n", "\n")
 }
 
 /// Returns the value of `field` from each object of an array.

@@ -1,4 +1,4 @@
-//! Checks that an earlier release and this version work together, on any backend.
+//! Checks that the last release and this version work together, on any backend.
 
 use std::{thread, time::Duration};
 
@@ -8,10 +8,7 @@ use crate::{
     lock::Lock,
     managed_jobs,
     sample::column,
-    version::{
-        V0_1_1, V0_1_2,
-        Version::{self, Current},
-    },
+    version::Version::{self, Current, Last},
 };
 
 /// A ttl that is longer than any test waits, so that a lock that is not released makes the test fail.
@@ -19,24 +16,22 @@ const LONG_TTL: &str = "--ttl=2m";
 
 const SHORT_TTL: Duration = Duration::from_secs(9);
 
-/// Checks the locks, jobs and shared locks of a release, as far as it has them.
-pub(crate) fn check_everything(release: Version, urls: &[String; 2]) {
-    check_locks(release, urls);
-    check_jobs(release, urls);
-    if release != V0_1_1 {
-        check_shares(release, &urls[0]);
-    }
+/// Checks locks, jobs and shared locks.
+pub(crate) fn check_everything(urls: &[String; 2]) {
+    check_locks(urls);
+    check_jobs(urls);
+    check_shares(&urls[0]);
 }
 
 /// Checks that each version gets a lock after the other, that they exclude each other, and that they hand over.
 ///
 /// The release is the first to use the first URL, and this version is the first to use the second.
-pub(crate) fn check_locks(release: Version, urls: &[String; 2]) {
-    follows(&urls[0], release, Current);
-    follows(&urls[1], Current, release);
+pub(crate) fn check_locks(urls: &[String; 2]) {
+    follows(&urls[0], Last, Current);
+    follows(&urls[1], Current, Last);
     thread::scope(|scope| {
         for url in urls {
-            for (first, second) in [(release, Current), (Current, release)] {
+            for (first, second) in [(Last, Current), (Current, Last)] {
                 scope.spawn(move || waits_through_renewals(url, first, second));
                 scope.spawn(move || {
                     excludes(url, first, second);
@@ -48,41 +43,10 @@ pub(crate) fn check_locks(release: Version, urls: &[String; 2]) {
     });
 }
 
-/// Checks that the tokens of both versions keep growing on a SQL server where this version deletes rows after a day.
-/// `sql` runs a statement there, and `token` names the column of the `table` that stores the last token.
-pub(crate) fn check_cleanup(
-    release: Version,
-    url: &str,
-    [table, token]: [&str; 2],
-    sql: impl Fn(&str) -> String,
-) {
-    const DAY: u64 = 86_400_000_000;
-    let two_days_later = || {
-        sql(&format!(
-            "UPDATE {table} SET used = '2000-01-01', {token} = {token} - 2 * {DAY} WHERE name = 'order'"
-        ));
-        Lock::new(&format!("{url}&keep_unused=1d"), "cleaner").take(Current);
-        sql(&format!("SELECT {token} FROM {table} WHERE name = 'order'"))
-    };
-    let order = Lock::new(url, "order");
-    order.take(Current);
-    for version in [release, Current] {
-        assert_eq!(two_days_later(), "");
-        order.take(version);
-    }
-    order.check_history();
-
-    // Move the token five days ahead, as `polylock copy` does if the source server's clock was ahead.
-    sql(&format!("UPDATE {table} SET {token} = {token} + 5 * {DAY} WHERE name = 'order'"));
-    let copied: u64 = two_days_later().trim().parse().expect("the row is kept");
-    order.take(release);
-    assert!(order.check_history().pop() > Some(copied));
-}
-
 /// Checks that neither version runs a job that the other has done, and that both manage the same jobs.
-pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
+pub(crate) fn check_jobs(urls: &[String; 2]) {
     for url in urls {
-        for (first, second) in [(release, Current), (Current, release)] {
+        for (first, second) in [(Last, Current), (Current, Last)] {
             for flags in [["--once-per", "7d"], ["--once", "v1"]] {
                 let lock = lock(url, flags[0], &[first, second]);
                 lock.start(first, &flags).succeeds();
@@ -90,19 +54,15 @@ pub(crate) fn check_jobs(release: Version, urls: &[String; 2]) {
             }
         }
     }
-    if release != V0_1_1 {
-        check_histories(release, &urls[0]);
-    }
-    if ![V0_1_1, V0_1_2].contains(&release) {
-        managed_jobs::check_side_by_side(release, &urls[0]);
-    }
+    check_histories(&urls[0]);
+    managed_jobs::check_side_by_side(&urls[0]);
 }
 
 /// Checks that the versions share the times of a schedule, and that each lists and continues the other's runs.
-fn check_histories(release: Version, url: &str) {
+fn check_histories(url: &str) {
     // A new slot begins only every four years.
     let flags = ["--schedule", "0 0 29 2 *", "--time-zone=Asia/Kolkata"];
-    for (first, second) in [(release, Current), (Current, release)] {
+    for (first, second) in [(Last, Current), (Current, Last)] {
         let name = format!("history {first:?}");
         let lock = Lock::new(url, &name);
         let mut failing = first.command();
@@ -120,11 +80,11 @@ fn check_histories(release: Version, url: &str) {
 }
 
 /// Checks that the versions share the periods of a job in zones other than UTC, and that its history shows both.
-pub(crate) fn check_periods(release: Version, url: &str) {
+pub(crate) fn check_periods(url: &str) {
     let zones = ["Asia/Kolkata", "America/Los_Angeles", "Australia/Lord_Howe"];
     let cases = zones.into_iter().flat_map(|zone| ["4h", "12h", "1d"].map(|period| (zone, period)));
     for (number, (zone, period)) in cases.enumerate() {
-        for versions in [[release, Current, release], [Current, release, Current]] {
+        for versions in [[Last, Current, Last], [Current, Last, Current]] {
             let name = format!("period {number} {versions:?}");
             let run = |version: Version, script: &str| {
                 let mut command = version.command();
@@ -148,32 +108,9 @@ pub(crate) fn check_periods(release: Version, url: &str) {
     }
 }
 
-/// Checks that a writer of a release without shared locks and readers of this version take turns.
-pub(crate) fn check_readers(release: Version, url: &str) {
-    let flags = ["--shared", LONG_TTL];
-    let turns = lock(url, "turns", &[release]);
-    let first = turns.hold(Current, &flags);
-    turns.assert_busy(release);
-    let waiters = [turns.wait(release, &[LONG_TTL]), turns.wait(Current, &flags)];
-    waiters.iter().for_each(|waiter| waiter.end_job());
-    first.succeeds();
-    waiters.into_iter().for_each(|waiter| waiter.succeeds());
-    turns.check_history();
-
-    let together = lock(url, "together", &[release]);
-    let writer = together.hold(release, &[LONG_TTL]);
-    let [earlier, later] = [(); 2].map(|()| together.wait(Current, &flags));
-    writer.succeeds();
-    // The later reader gets the lock although the reader in front of it has not ended.
-    later.succeeds();
-    together.assert_busy(release);
-    earlier.succeeds();
-    together.take(release);
-}
-
 /// Checks that readers and permits of both versions hold a lock together, and that a writer follows them.
-fn check_shares(release: Version, url: &str) {
-    for versions @ [first, second] in [[release, Current], [Current, release]] {
+fn check_shares(url: &str) {
+    for versions @ [first, second] in [[Last, Current], [Current, Last]] {
         for flag in ["--shared", "--at-most=2"] {
             let lock = lock(url, flag, &versions);
             let [earlier, later] = versions.map(|version| lock.hold(version, &[flag, LONG_TTL]));
@@ -203,7 +140,7 @@ pub(crate) fn check_sharing(url: &str) {
 }
 
 /// Checks that `second` can use the data that `first` has stored, and gets a larger token.
-pub(crate) fn follows(url: &str, first: Version, second: Version) {
+fn follows(url: &str, first: Version, second: Version) {
     let lock = lock(url, "follows", &[first, second]);
     for version in [first, first, first, second, second] {
         lock.take(version);
@@ -212,7 +149,7 @@ pub(crate) fn follows(url: &str, first: Version, second: Version) {
 }
 
 /// Checks that the lock is busy for `second` until `first` has released it.
-pub(crate) fn excludes(url: &str, first: Version, second: Version) {
+fn excludes(url: &str, first: Version, second: Version) {
     let lock = lock(url, "excludes", &[first, second]);
     let holder = lock.hold(first, &[LONG_TTL]);
     lock.assert_busy(second);
@@ -222,7 +159,7 @@ pub(crate) fn excludes(url: &str, first: Version, second: Version) {
 }
 
 /// Checks that `first` keeps the lock for longer than one lease while `second` waits, and then hands it over.
-pub(crate) fn waits_through_renewals(url: &str, first: Version, second: Version) {
+fn waits_through_renewals(url: &str, first: Version, second: Version) {
     let lock = lock(url, "waits", &[first, second]);
     let ttl = format!("--ttl={SHORT_TTL:?}");
     let holder = lock.hold(first, &[&ttl]);

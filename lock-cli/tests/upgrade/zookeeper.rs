@@ -6,14 +6,18 @@ use lock_conformance::servers::ZooKeeper;
 use tokio::runtime::Builder;
 use zookeeper_client::{Acls, Client, CreateMode};
 
-use crate::sample::{Sample, check_job};
+use crate::sample::{COMPLETE, Sample, check_job, check_records, unescaped};
 
 #[test]
-fn the_nodes_of_0_1_0_and_0_1_1_open() {
+fn the_nodes_of_all_releases_open() {
     let server = ZooKeeper::start().unwrap();
     opens(&server, "/old", "0.1.0/zookeeper.txt");
     opens(&server, "/new", "0.1.1/zookeeper.txt");
     check_job(&url(&server, "/new"));
+    for release in COMPLETE {
+        opens(&server, &format!("/{release}"), &format!("{release}/zookeeper.txt"));
+        check_records(&url(&server, &format!("/{release}")));
+    }
 }
 
 fn opens(server: &ZooKeeper, root: &str, file: &str) {
@@ -38,7 +42,7 @@ async fn restore(server: &ZooKeeper, root: &str, sample: &Sample) -> Client {
     }
     for row in sample.rows() {
         let mode = if is_claim(row[0]) { CreateMode::Ephemeral } else { CreateMode::Persistent };
-        let data = row.get(1).copied().unwrap_or_default();
+        let data = unescaped(row.get(1).copied().unwrap_or_default());
         client.create(&[root, row[0]].concat(), data.as_bytes(), &options(mode)).await.unwrap();
     }
     client
@@ -54,30 +58,13 @@ fn url(server: &ZooKeeper, root: &str) -> String {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_everything, excludes, follows},
-        version::{
-            V0_1_0,
-            Version::{self, Current},
-            test_each_release,
-        },
-    };
-
-    test_each_release!(runs_beside_this_version, v0_1_1);
-
-    fn runs_beside_this_version(release: Version) {
-        let server = ZooKeeper::start().unwrap();
-        check_everything(release, &urls(&server));
-    }
+    use crate::side_by_side::check_everything;
 
     #[test]
     #[ignore = "slow: run `cargo xtask test --full`"]
-    fn this_version_follows_0_1_0() {
+    fn the_last_release_runs_beside_this_version() {
         let server = ZooKeeper::start().unwrap();
-        for url in urls(&server) {
-            follows(&url, V0_1_0, Current);
-            excludes(&url, V0_1_0, Current);
-        }
+        check_everything(&urls(&server));
     }
 
     fn urls(server: &ZooKeeper) -> [String; 2] {

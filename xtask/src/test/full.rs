@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use super::{
     environments, features, install,
     job::{self, Tests},
-    platforms, python, releases, runner, versions,
+    last_release, platforms, python, runner, versions,
 };
 use crate::{
     package, programs,
@@ -28,7 +28,7 @@ pub(crate) enum Part {
     Tier,
     /// soaks
     Soaks,
-    /// rolling upgrades, and the Python tests of older releases
+    /// rolling upgrades from the last release
     Upgrades,
     /// backups and restores
     Backups,
@@ -42,7 +42,7 @@ pub(crate) enum Part {
     Packages,
     /// installing from git, from the packages and from a .deb
     Install,
-    /// the oldest Rust and sqlx
+    /// the oldest Rust
     Oldest,
     /// the newest crates and Python packages
     Newest,
@@ -116,10 +116,8 @@ impl Part {
                 Soak { backends: backends.into(), length: "20s".into(), seed: Some(1), jobs: 1 }.run()
             }
             Self::Upgrades => {
-                let variables = [setup::unpack(backends)?, vec![releases::build_commands()?]].concat();
-                let commands = runner::run(jobs(Tests::Upgrades)?, &variables, count);
-                let python = if backends.is_empty() { python::test_older_releases(count) } else { Ok(()) };
-                commands.and(python)
+                let variables = [setup::unpack(backends)?, vec![last_release::build_command()?]].concat();
+                runner::run(jobs(Tests::Upgrades)?, &variables, count)
             }
             Self::Backups => runner::run(jobs(Tests::Backups)?, &Vec::new(), count),
             Self::PowerCuts => runner::run(jobs(Tests::PowerCuts)?, &Vec::new(), count),
@@ -127,7 +125,7 @@ impl Part {
             Self::Features => features::check(),
             Self::Packages => package::package(),
             Self::Install => install::check(),
-            Self::Oldest => versions::oldest_sqlx().and_then(|()| versions::oldest_compiler()),
+            Self::Oldest => versions::oldest_compiler(),
             Self::Newest => {
                 let (python, named): (Vec<_>, Vec<_>) =
                     backends.iter().cloned().partition(|it| it == setup::PYTHON);
@@ -156,7 +154,7 @@ impl Part {
                 let mut deny = tools::cargo_with("cargo-deny", "deny --offline check licenses bans sources")?;
                 run("licences and sources", &mut deny)
             }
-            Self::Semver => releases::check_semver(),
+            Self::Semver => last_release::check_semver(),
         }
     }
 }

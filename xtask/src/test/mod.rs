@@ -6,11 +6,11 @@ mod full;
 mod ignored;
 mod install;
 mod job;
+mod last_release;
 mod platforms;
 mod pytest;
 mod python;
 mod python_features;
-mod releases;
 mod runner;
 mod versions;
 

@@ -4,13 +4,25 @@ use lock_conformance::{Server, servers::Kubernetes};
 use serde_json::{Value, json};
 
 use super::{expired, refreshed};
-use crate::sample::{HELD, Sample, check_history, check_job};
+use crate::sample::{COMPLETE, HELD, Sample, check_history, check_job, check_records};
 
 const DOCUMENT: &str = "polylock/document";
 
 #[test]
-fn the_leases_of_0_1_2_open() {
-    let (sample, server) = (Sample::read("0.1.2/kubernetes.txt"), Kubernetes::start().unwrap());
+fn the_leases_of_all_releases_open() {
+    let server = Kubernetes::start().unwrap();
+    opens(&server, "0.1.2");
+    check_history(&url(&server));
+    check_job(&url(&server));
+    for release in COMPLETE {
+        server.command(&["DELETE", &server.leases(), "{}"]).unwrap();
+        opens(&server, release);
+        check_records(&url(&server));
+    }
+}
+
+fn opens(server: &Kubernetes, release: &str) {
+    let sample = Sample::read(&format!("{release}/kubernetes.txt"));
     let mut held = String::new();
     for row in sample.rows() {
         let mut lease: Value = serde_json::from_str(row[0]).unwrap();
@@ -21,13 +33,10 @@ fn the_leases_of_0_1_2_open() {
             held = document;
         }
     }
-    let url = url(&server);
-    sample.check_locks(&url, || {
+    sample.check_locks(&url(server), || {
         let patch = json!({ "metadata": { "annotations": { DOCUMENT: expired(&held).to_string() } } });
         server.command(&["PATCH", &format!("{}/{HELD}", server.leases()), &patch.to_string()]).unwrap();
     });
-    check_history(&url);
-    check_job(&url);
 }
 
 fn url(server: &Kubernetes) -> String {
@@ -36,17 +45,14 @@ fn url(server: &Kubernetes) -> String {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_jobs, check_locks},
-        version::{Version, test_each_release},
-    };
+    use crate::side_by_side::{check_jobs, check_locks};
 
-    test_each_release!(runs_beside_this_version);
-
-    fn runs_beside_this_version(release: Version) {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_last_release_runs_beside_this_version() {
         let server = Kubernetes::start().unwrap();
         let urls = [url(&server), url(&server) + "&prefix=app-"];
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
+        check_locks(&urls);
+        check_jobs(&urls);
     }
 }

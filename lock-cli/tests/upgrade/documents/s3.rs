@@ -6,13 +6,25 @@ use super::{expired, refreshed};
 use crate::{
     lock::Lock,
     managed_jobs,
-    sample::{HELD, Sample, check_history, check_job},
+    sample::{COMPLETE, HELD, Sample, check_history, check_job, check_records},
     version::Version::Current,
 };
 
 #[test]
 fn the_objects_of_0_1_2_open() {
-    opens(&Sample::read("0.1.2/s3.txt"), &Minio::start().unwrap());
+    let server = Minio::start().unwrap();
+    opens(&Sample::read("0.1.2/s3.txt"), &server);
+    check_history(&url(&server, ""));
+    check_job(&url(&server, ""));
+}
+
+#[test]
+fn the_objects_of_later_releases_open() {
+    for release in COMPLETE {
+        let server = Minio::start().unwrap();
+        opens(&Sample::read(&format!("{release}/s3.txt")), &server);
+        check_records(&url(&server, ""));
+    }
 }
 
 #[test]
@@ -26,6 +38,8 @@ fn the_objects_and_markers_of_0_1_3_open() {
     assert!(refusal.contains(marker[0]), "{refusal}");
 
     opens(&sample, &server);
+    check_history(&url);
+    check_job(&url);
     managed_jobs::check_sample(&url);
 }
 
@@ -37,8 +51,6 @@ fn opens(sample: &Sample, server: &Minio) {
     sample.check_locks(&url, || {
         drop(server.command(&["PUT", held[0], &expired(held[1]).to_string()]).unwrap())
     });
-    check_history(&url);
-    check_job(&url);
 }
 
 fn url(server: &Minio, prefix: &str) -> String {
@@ -48,17 +60,14 @@ fn url(server: &Minio, prefix: &str) -> String {
 
 mod full {
     use super::*;
-    use crate::{
-        side_by_side::{check_jobs, check_locks},
-        version::{Version, test_each_release},
-    };
+    use crate::side_by_side::{check_jobs, check_locks};
 
-    test_each_release!(runs_beside_this_version);
-
-    fn runs_beside_this_version(release: Version) {
+    #[test]
+    #[ignore = "slow: run `cargo xtask test --full`"]
+    fn the_last_release_runs_beside_this_version() {
         let server = Minio::start().unwrap();
         let urls = [url(&server, ""), url(&server, "/app/locks")];
-        check_locks(release, &urls);
-        check_jobs(release, &urls);
+        check_locks(&urls);
+        check_jobs(&urls);
     }
 }
