@@ -14,9 +14,6 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
-        with:
-          # The Python tests of earlier releases come from the history.
-          fetch-depth: 0
       # kube-apiserver and MinIO come from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
       - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --no-self-update --component clippy,rustfmt

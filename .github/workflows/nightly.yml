@@ -56,7 +56,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # The earlier releases are built from the history.
+          # The last release is built from the history.
           fetch-depth: 0
       # kube-apiserver, MinIO and the newest versions of other servers come from conda-forge.
       - uses: mamba-org/setup-micromamba@v3

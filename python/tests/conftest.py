@@ -28,7 +28,9 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 @contextlib.contextmanager
 def folder() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(dir="/dev/shm" if os.path.isdir("/dev/shm") else None) as path:
+    # In a container, `/dev/shm` is too small for the data of servers.
+    has_room = os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").total >= 512 << 20
+    with tempfile.TemporaryDirectory(dir="/dev/shm" if has_room else None) as path:
         yield Path(path)
 
 

@@ -101,12 +101,8 @@ pub(crate) fn shown(command: &Command) -> String {
 }
 
 fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=./,:@+%".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        text.into()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    // Quoting fails only for a NUL, which no command line can contain.
+    shlex::try_quote(text).unwrap_or_default().into()
 }
 
 #[cfg(test)]

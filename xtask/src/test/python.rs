@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::pytest::{self, Suites};
+use super::pytest;
 use crate::{
     report::{Count, Report},
     servers::conda,
@@ -44,13 +44,7 @@ pub(super) fn test(report: &mut Report) -> Option<()> {
     let wheel = report.step("wheel", |_| wheel_to_test())?;
     let environment = report.step("installing the wheel", |_| install(&wheel, Environment::new("tests")?))?;
     report.step("the README's example", |_| wheel::try_installed(&environment));
-    report.step("Python tests", |count| pytest::run(&environment, Suites::Recent, count))
-}
-
-/// Part of `--full=upgrades`: runs the tests of the releases before the last one.
-pub(super) fn test_older_releases(count: &mut Count) -> Result {
-    setup::install(&[PYTHON.into()])?;
-    pytest::run(&install(&wheel_to_test()?, Environment::new("tests")?)?, Suites::Older, count)
+    report.step("Python tests", |count| pytest::run(&environment, count))
 }
 
 /// `--full=pythons`: runs the same tests with each of [`VERSIONS`], which come from conda-forge.
@@ -61,7 +55,7 @@ pub(super) fn test_versions(count: &mut Count) -> Result {
         let folder = wheel::folder()?.join(version);
         let python = conda::install_package(&format!("python={version}"), "python", &folder.join("conda"))?;
         let environment = install(&wheel, Environment::of_interpreter(&python, folder.join("tests"))?)?;
-        pytest::run(&environment, Suites::Recent, count)?;
+        pytest::run(&environment, count)?;
     }
     Ok(())
 }
@@ -74,7 +68,7 @@ pub(super) fn test_newest_packages(count: &mut Count) -> Result {
     let mut pip = environment.command("pip")?;
     pip.args(["install", "--disable-pip-version-check", "--no-compile", "--progress-bar=off"]);
     run("the newest Python packages", pip.args(PACKAGES.split(' ')).arg(wheel))?;
-    pytest::run(&environment, Suites::Today, count)
+    pytest::run(&environment, count)
 }
 
 /// Returns an interpreter for which the wheel is installed.

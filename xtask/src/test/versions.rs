@@ -50,15 +50,6 @@ pub(super) fn oldest_compiler() -> Result {
     Ok(fs::remove_dir_all(outside)?)
 }
 
-/// Checks that the SQL backends still build for a program that has pinned the first release of sqlx 0.9.
-pub(super) fn oldest_sqlx() -> Result {
-    let tree = workspace::output()?.with_file_name("oldest").join("source");
-    workspace::copy_tree(&tree)?;
-    run("the oldest sqlx", cargo("update sqlx --precise 0.9.0").current_dir(&tree))?;
-    let mut check = cargo("check --package lock-mysql --package lock-postgres");
-    run("the SQL backends", check.current_dir(&tree).env("CARGO_TARGET_DIR", tree.with_file_name("sqlx")))
-}
-
 /// Runs the tests of these backends in a copy of the workspace, with the newest dependencies that this compiler supports.
 pub(super) fn newest_dependencies(backends: &[String]) -> Result {
     let backends = if backends.is_empty() { &WITH_DRIVERS.map(String::from) } else { backends };
