@@ -1,7 +1,7 @@
-//! A script that was written for a release keeps working: its flags, URL options, exit codes and JSON fields.
+//! The flags, URL options, exit codes and JSON fields that scripts rely on.
 //!
-//! Each release has a list in this folder. A new release adds one, and nobody edits the others. A list has sections,
-//! such as `[flags]`. Most contain shell commands, each followed by what is expected of it:
+//! `list.txt` has sections, such as `[flags]`, and each section starts with empty servers. Most contain shell commands,
+//! each followed by what is expected of it:
 //!
 //! | line | meaning |
 //! | --- | --- |
@@ -23,28 +23,17 @@ use serde_json::Value;
 
 use crate::support::{TestDir, hold_at, polylock, shown, text};
 
-const LISTS: [(&str, &str); 10] = [
-    ("0.1.0", include_str!("0.1.0.txt")),
-    ("0.1.1", include_str!("0.1.1.txt")),
-    ("0.1.2", include_str!("0.1.2.txt")),
-    ("0.1.3", include_str!("0.1.3.txt")),
-    ("0.1.4", include_str!("0.1.4.txt")),
-    ("0.1.5", include_str!("0.1.5.txt")),
-    ("0.1.6", include_str!("0.1.6.txt")),
-    ("0.1.7", include_str!("0.1.7.txt")),
-    ("0.1.8", include_str!("0.1.8.txt")),
-    ("0.1.9", include_str!("0.1.9.txt")),
-];
+const LIST: &str = include_str!("list.txt");
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn the_flags_of_every_release_work() {
+fn the_flags_work() {
     run_commands("flags");
 }
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn the_exit_codes_of_every_release_are_kept() {
+fn the_exit_codes_are_as_listed() {
     run_commands("exit codes");
 }
 
@@ -54,28 +43,28 @@ fn the_exit_codes_of_every_release_are_kept() {
     all(target_os = "linux", not(polylock_portable)),
     ignore = "needs a server: run `cargo xtask test`"
 )]
-fn the_json_fields_of_every_release_are_printed() {
+fn the_json_fields_are_printed() {
     run_commands("json fields");
 }
 
 #[cfg(all(feature = "mysql", feature = "postgres"))]
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn schemas_are_printed_as_in_every_release() {
+fn schemas_are_printed() {
     run_commands("schema");
 }
 
 #[cfg(feature = "bench")]
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn the_benchmark_works_as_in_every_release() {
+fn the_benchmark_works_as_listed() {
     run_commands("bench");
 }
 
 #[cfg(feature = "conformance")]
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn the_conformance_suite_works_as_in_every_release() {
+fn the_conformance_suite_works_as_listed() {
     run_commands("conformance");
 }
 
@@ -84,30 +73,26 @@ fn the_conformance_suite_works_as_in_every_release() {
 #[cfg(feature = "bench")]
 #[test]
 fn the_figures_of_slow_workloads_keep_their_fields() {
-    for (release, list) in LISTS {
-        for line in section(list, "slow bench figures") {
-            let figures: lock_bench::results::Figures = serde_json::from_str(line).expect(line);
-            let written = serde_json::to_value(figures).unwrap();
-            for (field, value) in serde_json::from_str::<serde_json::Map<_, _>>(line).unwrap() {
-                assert_eq!(written[&field], value, "{release}: {field} in {line}");
-            }
+    for line in sections("slow bench figures").concat() {
+        let figures: lock_bench::results::Figures = serde_json::from_str(line).expect(line);
+        let written = serde_json::to_value(figures).unwrap();
+        for (field, value) in serde_json::from_str::<serde_json::Map<_, _>>(line).unwrap() {
+            assert_eq!(written[&field], value, "{field} in {line}");
         }
     }
 }
 
-/// Each line of the list's section has a URL, followed by options to add to it one at a time.
+/// Each line of the section has a URL, followed by options to add to it one at a time.
 #[cfg(feature = "all")]
 #[test]
-fn the_url_options_of_every_release_have_an_effect() {
-    for (release, list) in LISTS {
-        for line in section(list, "url options") {
-            let (plain, options) = line.split_once(' ').unwrap();
-            for option in options.split(' ') {
-                let url = format!("{plain}?{option}");
-                let output = polylock().args(["key", "n", "--url", &url]).output().unwrap();
-                assert!(output.status.success(), "{release}: {url}: {}", text(&output.stderr));
-                assert_ne!(Some(settings(&url).unwrap()), settings(plain).ok(), "{release}: {url}");
-            }
+fn the_url_options_have_an_effect() {
+    for line in sections("url options").concat() {
+        let (plain, options) = line.split_once(' ').unwrap();
+        for option in options.split(' ') {
+            let url = format!("{plain}?{option}");
+            let output = polylock().args(["key", "n", "--url", &url]).output().unwrap();
+            assert!(output.status.success(), "{url}: {}", text(&output.stderr));
+            assert_ne!(Some(settings(&url).unwrap()), settings(plain).ok(), "{url}");
         }
     }
 }
@@ -115,10 +100,8 @@ fn the_url_options_of_every_release_have_an_effect() {
 /// Each line of the section `[urls]` has the name of a driver, followed by URLs that the driver must accept.
 #[cfg(feature = "all")]
 #[test]
-fn the_urls_of_every_release_are_accepted() {
-    let lines: Vec<_> = LISTS.iter().flat_map(|(_, list)| section(list, "urls")).collect();
-    assert!(!lines.is_empty(), "no list has the section [urls]");
-    for (driver, urls) in lines.iter().map(|line| line.split_once(' ').unwrap()) {
+fn the_urls_of_other_clients_are_accepted() {
+    for (driver, urls) in sections("urls").concat().iter().map(|line| line.split_once(' ').unwrap()) {
         for url in urls.split(' ') {
             settings(url).expect(url);
             assert_eq!(polylock::backend::driver_for(url).unwrap().name, driver, "{url}");
@@ -150,14 +133,13 @@ fn settings(url: &str) -> polylock::Result<String> {
     Ok(format!("{common:?} {own:?}"))
 }
 
-/// Runs the commands of this section of every list.
+/// Runs the commands of the sections with this title.
 fn run_commands(title: &str) {
-    let mut commands = 0;
-    for (release, list) in LISTS.into_iter().filter(|(_, list)| !section(list, title).is_empty()) {
+    let environment = sections("environment").concat().join("\n");
+    for section in sections(title) {
         let (dir, redis) = (TestDir::new(), Redis::start(&[]).unwrap());
         let _holder = hold_at(&dir.url(), &dir, "busy");
-        let environment = section(list, "environment").join("\n");
-        for lines in section(list, title).chunk_by(|_, next| !next.starts_with("$ ")) {
+        for lines in section.chunk_by(|_, next| !next.starts_with("$ ")) {
             let command = lines[0].strip_prefix("$ ").unwrap();
             let output = shell(&dir, &redis).arg(format!("{environment}\n{command}")).output().unwrap();
             let (code, stdout) = (shown(output.status), text(&output.stdout));
@@ -166,25 +148,21 @@ fn run_commands(title: &str) {
                 expected.insert(0, "exit 0");
             }
             for line in expected {
-                assert!(
-                    is_met(line, code, stdout),
-                    "{release}: `{command}`: expected `{line}`, got {output:?}"
-                );
+                assert!(is_met(line, code, stdout), "`{command}`: expected `{line}`, got {output:?}");
             }
-            commands += 1;
         }
     }
-    assert_ne!(commands, 0, "no list has the section [{title}]");
 }
 
-/// Returns the lines of a section, without comments and empty lines.
-fn section<'a>(list: &'a str, title: &str) -> Vec<&'a str> {
-    let header = format!("[{title}]");
-    let lines = list.lines().skip_while(|line| *line != header).skip(1);
-    lines
-        .take_while(|line| !line.starts_with('['))
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        .collect()
+/// Returns the lines of each section with this title, without comments and empty lines.
+fn sections(title: &str) -> Vec<Vec<&'static str>> {
+    let header = format!("{title}]\n");
+    let lines =
+        |section: &'static str| section.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let found = LIST.split("\n[").filter_map(|section| section.strip_prefix(&header));
+    let found: Vec<_> = found.map(|section| lines(section).collect()).collect();
+    assert!(!found.is_empty(), "the list has no section [{title}]");
+    found
 }
 
 /// Builds an `sh -c` command with the `polylock` under test first in its `PATH`.
