@@ -125,10 +125,7 @@ pub mod metrics;
 #[doc(hidden)]
 #[path = "locked.rs"]
 pub mod __locked;
-mod deprecated;
 
-#[doc(hidden)]
-pub use deprecated::*;
 use lock_core::memory::Memory;
 pub use lock_core::{
     Ended, Error, ErrorKind, FencingToken, Guard, Lock, Locks, Loss, Name, Options, Result, events,

@@ -39,7 +39,6 @@ mod budget;
 mod child;
 mod comparison;
 mod contender;
-mod deprecated;
 mod failure;
 mod measure;
 mod plan;
@@ -65,8 +64,6 @@ mod workload;
 pub use arguments::PlanArguments;
 pub use broken::broken;
 pub use comparison::Comparison;
-#[allow(deprecated)]
-pub use deprecated::record;
 pub use failure::Failure;
 pub use plan::{Plan, Progress, Silent};
 pub use run::{compare, compare_with, run};

@@ -244,7 +244,7 @@ impl Takeover {
 }
 
 /// A distribution of times, in microseconds.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Times {
     pub count: u64,
     pub min: f64,

@@ -121,10 +121,6 @@ impl Fixture for DriverFixture {
         (self.driver.connect)(Url::parse(&[url, self.url_suffix].concat())?).await
     }
 
-    fn record(&self, url: &str, name: &Name) -> Result<String> {
-        self.key(url, name)
-    }
-
     fn key(&self, url: &str, name: &Name) -> Result<String> {
         (self.driver.key)(&Url::parse(url)?, name)
     }

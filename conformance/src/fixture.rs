@@ -89,18 +89,7 @@ pub trait Fixture: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// Returns an error if the backend cannot determine the key.
-    fn key(&self, url: &str, name: &Name) -> Result<String> {
-        #[allow(deprecated, reason = "a fixture may implement only that")]
-        self.record(url, name)
-    }
-
-    /// Returns the key of a lock. The default implementation of [`key`](Self::key) calls this method.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the backend cannot determine the key.
-    #[deprecated = "renamed to `key`"]
-    fn record(&self, _url: &str, name: &Name) -> Result<String> {
+    fn key(&self, _url: &str, name: &Name) -> Result<String> {
         Ok(name.as_str().into())
     }
 

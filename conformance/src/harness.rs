@@ -87,7 +87,7 @@ pub(crate) fn run(fixture: Arc<dyn Fixture>, default_threads: Option<usize>) -> 
 
 /// Returns `true` if the fixture selects the case's group and meets all of the case's needs.
 fn applies(group: &str, case: &Case, fixture: &dyn Fixture, full: bool) -> bool {
-    let wanted = full || fixture.groups().is_none_or(|groups| cases::is_among(group, groups));
+    let wanted = full || fixture.groups().is_none_or(|groups| groups.contains(&group));
     wanted && case.needs.iter().all(|need| need.met_by(fixture) || full && *need == Need::FullTier)
 }
 

@@ -41,9 +41,6 @@ mod distance;
 mod driver_fixture;
 mod failure;
 mod fixture;
-#[doc(hidden)]
-#[deprecated(note = "filter the cases on the command line instead")]
-pub mod groups;
 mod harness;
 mod held;
 mod history;

@@ -1,51 +1,27 @@
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::time::Duration;
 
 use crate::{Error, Result};
 
 /// Parses a duration in the syntax of URLs and flags, such as `500ms`, `1h 30m`, `1H`, a number of seconds, `hourly`,
 /// `daily` or `weekly`.
 ///
-/// Units may be in upper case. But `M` is a month unless another unit is in upper case too, as in `1H30M`. A process
-/// logs a warning the first time that it reads `M` as months.
+/// Units may be in upper case, except for `M`, which means minutes in some programs and months in others.
 ///
 /// # Errors
 ///
 /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for anything else. The error does not repeat the
 /// text.
 pub fn parse_duration(text: &str) -> Result<Duration> {
-    warn_of_months(text);
-    parse_duration_quietly(text)
-}
-
-/// Warns if this duration has an `M` that means months. It warns only once, because a program may parse the same text
-/// for every lock.
-pub fn warn_of_months(text: &str) {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    if text.contains('M') && with_units(text.trim()).is_some() && !HAS_WARNED.swap(true, Relaxed) {
-        tracing::warn!(
-            target: "polylock::duration",
-            "the M in the duration {text:?} means months; write m for minutes, or spell out `months`"
-        );
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(Error::invalid_input("the unit `M` is ambiguous; write `min` or `months`"));
     }
-}
-
-/// Like [`parse_duration`], for a caller that cannot log yet.
-///
-/// # Errors
-///
-/// Returns the same errors as [`parse_duration`].
-pub fn parse_duration_quietly(text: &str) -> Result<Duration> {
-    let text = text.trim();
-    let parsed = match &*text.to_lowercase() {
+    let parsed = match &*text.trim().to_lowercase() {
         "hourly" => Some(Duration::from_secs(3600)),
         "daily" => Some(Duration::from_secs(24 * 3600)),
         "weekly" => Some(Duration::from_secs(7 * 24 * 3600)),
         lower => match lower.parse() {
             Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-            Err(_) => with_units(text).or_else(|| with_units(lower)),
+            Err(_) => with_units(lower),
         },
     };
     parsed.ok_or_else(|| {
@@ -76,8 +52,8 @@ mod tests {
             (" 0.5 ", 0.5),
             ("500ms", 0.5),
             ("1H", 3600.0),
-            ("1H30M", 5400.0),
-            ("1M", 2_630_016.0),
+            ("1H30Min", 5400.0),
+            ("1Month", 2_630_016.0),
             ("2 Days", 172_800.0),
             ("Hourly", 3600.0),
             ("daily", 86_400.0),
@@ -85,7 +61,7 @@ mod tests {
         ] {
             assert_eq!(parse_duration(text).unwrap(), Duration::from_secs_f64(seconds), "{text}");
         }
-        for bad in ["", "-1", "inf", "NaN", "1e300", "soon", "1x"] {
+        for bad in ["", "-1", "inf", "NaN", "1e300", "soon", "1x", "30M", "1h30M", "1H30M", "1 M 2s"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }

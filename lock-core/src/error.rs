@@ -73,10 +73,10 @@ impl Error {
         }))
     }
 
-    /// Creates an error of the kind [`ErrorKind::InvalidInput`].
+    /// Creates an error of the kind [`ErrorKind::InvalidInput`]. A message that repeats oversized input is shortened.
     #[must_use]
     pub fn invalid_input(message: impl Into<String>) -> Self {
-        Self::new(ErrorKind::InvalidInput, message)
+        Self::new(ErrorKind::InvalidInput, shortened(message.into()))
     }
 
     /// Creates the error for a lock that stayed busy. Its kind is [`ErrorKind::Timeout`].
@@ -222,6 +222,19 @@ impl From<Loss> for Error {
     fn from(loss: Loss) -> Self {
         Self::new(ErrorKind::Lost, format!("the lock was lost: {loss}"))
     }
+}
+
+/// Cuts the middle out of a very long message. Its ends remain, because they name the problem and the remedy.
+#[must_use]
+pub fn shortened(message: String) -> String {
+    const KEPT: usize = 300;
+    let length = message.chars().count();
+    if length <= 2000 {
+        return message;
+    }
+    let (start, end): (String, String) =
+        (message.chars().take(KEPT).collect(), message.chars().skip(length - KEPT).collect());
+    format!("{start}[… {} characters …]{end}", length - 2 * KEPT)
 }
 
 #[cfg(test)]

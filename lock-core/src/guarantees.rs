@@ -44,10 +44,6 @@ pub struct Guarantees {
     /// Whether several guards can [share](crate::Lock::shared) a lock. The claims of a shared lock are served in order,
     /// as [`Shares`](crate::backend::Shares) describes.
     pub shares: bool,
-    /// Has no effect.
-    #[doc(hidden)]
-    #[deprecated(note = "this is ignored, because the readers of a process always ask one after the other")]
-    pub readers_ask_together: bool,
 }
 
 impl Guarantees {
@@ -67,8 +63,6 @@ impl Guarantees {
             record_wakeup: Wakeup::Poll,
             inspection: false,
             shares: false,
-            #[allow(deprecated, reason = "the field still needs a value")]
-            readers_ask_together: false,
         }
     }
 

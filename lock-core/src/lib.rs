@@ -32,8 +32,6 @@
 #[doc(hidden)]
 pub mod __private;
 pub mod backend;
-#[doc(hidden)]
-pub mod deprecated;
 pub mod events;
 pub mod guarantees;
 pub mod memory;
@@ -62,8 +60,6 @@ mod shell;
 // and `Guard` open with their basic methods.
 pub mod recipes;
 
-#[doc(hidden)]
-pub use self::deprecated::*;
 pub use self::{
     error::{Error, ErrorKind, Result},
     fencing::FencingToken,

@@ -30,10 +30,6 @@ pub enum Loss {
     Closed,
     /// The runtime that was renewing the lock has shut down.
     RuntimeGone,
-    /// The lock was released rather than lost. Only the deprecated `Guard::lost` returns this variant.
-    #[doc(hidden)]
-    #[deprecated = "use `Guard::ended` and `Ended::Released`"]
-    Released,
 }
 
 impl fmt::Display for Ended {
@@ -54,8 +50,6 @@ impl fmt::Display for Loss {
             Self::MaxHold => "it was held for as long as `max_hold` allows",
             Self::Closed => "the locks were closed",
             Self::RuntimeGone => "the runtime that renewed it has shut down",
-            #[allow(deprecated, reason = "every variant needs a text")]
-            Self::Released => "it was released",
         })
     }
 }

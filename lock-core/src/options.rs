@@ -155,7 +155,7 @@ impl Options {
             |what: &str| Error::invalid_input(format!("invalid `{key}`: expected {what}, got {value:?}"));
         let duration =
             || parse_duration(value).map_err(|e| unreadable("a duration such as 30s").with_source(e));
-        match present_key(key) {
+        match key {
             "ttl" => self.ttl = duration()?,
             "grace" => self.grace = Some(duration()?),
             "drift" => {
@@ -174,15 +174,6 @@ impl Options {
         }
         Ok(self)
     }
-}
-
-/// The URL options that were renamed, as pairs of the old and the current name.
-pub(crate) const OLD_URL_KEYS: [(&str, &str); 2] =
-    [("verb_limit", "request_timeout"), ("waiters", "max_waiters")];
-
-/// Returns the present name of a URL option.
-fn present_key(key: &str) -> &str {
-    OLD_URL_KEYS.iter().find(|(old, _)| *old == key).map_or(key, |(_, present)| present)
 }
 
 #[cfg(test)]

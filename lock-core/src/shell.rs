@@ -3,5 +3,6 @@
 /// Quotes text so that a POSIX shell reads it as one literal word.
 #[must_use]
 pub fn shell_quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
+    // Quoting fails only for a NUL, which no command line can contain.
+    shlex::try_quote(text).unwrap_or_default().into()
 }

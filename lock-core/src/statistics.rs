@@ -68,8 +68,4 @@ pub struct RequestStatistics {
     pub total: Duration,
     /// The longest time until an answer.
     pub max: Duration,
-    /// The same as `requests`.
-    #[doc(hidden)]
-    #[deprecated = "use `requests`"]
-    pub calls: u64,
 }

@@ -78,13 +78,9 @@ fn shorten(mut encoded: String, original: &str) -> String {
     if encoded.len() > MAX_LENGTH {
         encoded.truncate(escape_boundary(&encoded, PREFIX));
         encoded.push('~');
-        encoded.push_str(&hex(&Sha256::digest(original)));
+        encoded.push_str(&hex::encode(Sha256::digest(original)));
     }
     encoded
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the largest length up to `limit` that does not split a `%XX`.

@@ -74,12 +74,10 @@ fn duration(input: ParseStream<'_>) -> Result<TokenStream> {
     let text: LitStr = input.parse()?;
     let duration = humantime::parse_duration(&text.value())
         .map_err(|_| Error::new(text.span(), "expected a duration, such as \"10s\""))?;
-    // Let the library warn that `M` means months. A warning of the compiler would break builds that deny warnings.
-    Ok(if text.value().contains('M') {
-        quote!(::polylock::backend::parse_duration(#text)?)
-    } else {
-        constant(duration)
-    })
+    if text.value().split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err(Error::new(text.span(), "the unit `M` is ambiguous; write `min` or `months`"));
+    }
+    Ok(constant(duration))
 }
 
 fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> {
@@ -179,6 +177,9 @@ mod tests {
             }
         );
         assert!(expand(quote!("a", ttl = "10s", wait = "1m", guard = order,), function.clone()).is_ok());
+        assert!(
+            expand(quote!("a", wait = "5M"), function.clone()).unwrap_err().to_string().contains("`min`")
+        );
         for (attribute, expected) in [
             (quote!(), "expected the name of the lock"),
             (quote!(orders), "expected the name of the lock"),

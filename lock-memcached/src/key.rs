@@ -38,8 +38,7 @@ impl Prefix {
         if key.len() <= MAX_LENGTH {
             return key;
         }
-        let hash: String = Sha256::digest(name.as_str()).iter().map(|byte| format!("{byte:02x}")).collect();
-        format!("{}%~{hash}", self.0)
+        format!("{}%~{:x}", self.0, Sha256::digest(name.as_str()))
     }
 }
 

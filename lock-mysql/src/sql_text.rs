@@ -42,14 +42,7 @@ pub(crate) fn with_literals(text: &str, literals: &[&str]) -> AssertSqlSafe<Stri
 /// Formats bytes as a hexadecimal literal, which needs no escaping and means the same in every character set and SQL
 /// mode.
 pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
-    let mut text = String::from("X'");
-    for byte in bytes.as_ref() {
-        for digit in [byte >> 4, byte & 15] {
-            text.push(char::from_digit(digit.into(), 16).unwrap_or('0'));
-        }
-    }
-    text.push('\'');
-    text
+    format!("X'{}'", hex::encode(bytes))
 }
 
 /// Formats the items as a comma-separated list of hexadecimal literals.

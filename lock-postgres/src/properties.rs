@@ -8,7 +8,7 @@ use self::generated::{
     encodings::{Stored, check_keys},
     properties,
 };
-use crate::sql_text::{from_hex, text};
+use crate::sql_text::text;
 
 properties!(literals_are_distinct_and_decode_again);
 
@@ -19,7 +19,7 @@ fn literals_are_distinct_and_decode_again(seeds: Seeds) {
             let [before, quoted, ..] = literal.split('\'').collect::<Vec<_>>()[..] else {
                 panic!("{literal}")
             };
-            let decoded = if before.is_empty() { Some(quoted.into()) } else { from_hex(quoted) };
+            let decoded = if before.is_empty() { Some(quoted.into()) } else { hex::decode(quoted).ok() };
             assert!(decoded == Some(value.into()) && !literal.contains('\\'), "{literal}");
             literal
         });

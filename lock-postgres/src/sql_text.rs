@@ -80,12 +80,6 @@ pub(crate) fn list(literals: impl Iterator<Item = String>) -> String {
     literals.collect::<Vec<_>>().join(", ")
 }
 
-/// Decodes the output of the server's `encode(…, 'hex')`. Returns `None` for invalid input.
-pub(crate) fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    digits.len().is_multiple_of(2).then(|| digits.as_bytes().chunks(2).map(byte).collect())?
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -117,7 +111,5 @@ mod tests {
     #[test]
     fn a_literal_has_digits_only() {
         assert_eq!(text("a'\\\u{e9}"), "convert_from(decode('61275cc3a9','hex'),'UTF8')");
-        assert_eq!(from_hex("61275cc3a9").unwrap(), "a'\\\u{e9}".as_bytes());
-        assert_eq!((from_hex("6"), from_hex("6g")), (None, None));
     }
 }

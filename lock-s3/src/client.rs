@@ -163,8 +163,8 @@ fn is_true(variable: Option<&str>) -> bool {
 /// Returns `true` if the bucket is left out of the path of requests.
 ///
 /// `variable` is the value of `AWS_VIRTUAL_HOSTED_STYLE_REQUEST`. With a custom endpoint, obeying it would make one
-/// machine keep its locks in a different place from the others. Ignoring it is unsafe too, because polylock 0.1.2 obeys
-/// it. An ambiguous combination is therefore an error.
+/// machine keep its locks in a different place from the others. Ignoring it is unsafe too, because polylock 0.1.2 has
+/// stored locks in that place. An ambiguous combination is therefore an error.
 fn is_virtual_hosted(
     bucket: &str,
     endpoint: Option<&str>,
@@ -183,8 +183,7 @@ fn is_virtual_hosted(
         (Some(_), None) => Err(Error::invalid_input(
             "AWS_VIRTUAL_HOSTED_STYLE_REQUEST is set, so this machine would keep its locks in another place than one \
              without it. Add `bucket_in_endpoint=true` to the URL if the endpoint names the bucket, and otherwise \
-             `bucket_in_endpoint=false`. polylock 0.1.2 with this variable behaves like `true`; stop it before \
-             you choose `false`",
+             `bucket_in_endpoint=false`",
         )),
         (None, Some(true)) => Err(Error::invalid_input("`bucket_in_endpoint` needs an endpoint")),
         // On AWS, obeying the variable is safe, because path-style and virtual-hosted requests reach the same objects.

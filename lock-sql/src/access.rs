@@ -65,13 +65,11 @@ impl<D: Dialect> Access<D> {
     }
 
     /// Keeps a URL file from changing the user, because the database is named after the user.
-    #[doc(hidden)]
     pub fn pin_user(&mut self) {
         self.account.names_database = true;
     }
 
     /// Returns the user as of the last call of [`target`](Self::target).
-    #[doc(hidden)]
     pub fn user(&self) -> Option<String> {
         self.account.user()
     }
@@ -150,7 +148,6 @@ impl<D: Dialect> Access<D> {
     }
 
     /// Returns `true` if the server has rejected the password of this target, and no login has succeeded since.
-    #[doc(hidden)]
     pub async fn is_refused(&self, target: impl Future<Output = Result<Target>> + Send) -> bool {
         let has_refusals = !self.refused.lock().is_empty();
         has_refusals

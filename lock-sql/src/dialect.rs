@@ -28,7 +28,6 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     fn describe(error: &dyn DatabaseError) -> (String, ErrorKind, &'static str);
 
     /// Returns `true` if a login has failed because of its password. Repeating such a login can block the account.
-    #[doc(hidden)]
     fn rejects_password(_error: &dyn DatabaseError) -> bool {
         false
     }
@@ -37,19 +36,16 @@ pub trait Dialect: fmt::Debug + Send + Sync + 'static {
     fn configure(options: Self::Options, settings: Settings<'_>) -> Self::Options;
 
     /// Sets the user.
-    #[doc(hidden)]
     fn with_user(options: Self::Options, _user: &str) -> Self::Options {
         options
     }
 
     /// Makes the driver connect to this address, and use the host of the options only for TLS.
-    #[doc(hidden)]
     fn with_address(options: Self::Options, _address: IpAddr) -> Self::Options {
         options
     }
 
     /// Returns `false` if a listener's `host` differs from the host in the options of the application's pool.
-    #[doc(hidden)]
     fn has_host(_options: &Self::Options, _host: &str) -> bool {
         true
     }

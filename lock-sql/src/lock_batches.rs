@@ -35,7 +35,6 @@ pub trait LockRequests: Retry + fmt::Debug + Send + 'static {
     ) -> impl Future<Output = Result<Attempt>> + Send;
 
     /// Returns the claim's place if it is in the queue and cannot have the lock yet. This request must not write.
-    #[doc(hidden)]
     fn must_wait(
         &self,
         _claim: &Claim,

@@ -18,7 +18,6 @@ pub struct SqlOptions {
     /// How many requests can be sent at the same time.
     pub connections: u32,
     /// How long the row of an unused lock stays.
-    #[doc(hidden)]
     pub keep_unused: KeepUnused,
 }
 

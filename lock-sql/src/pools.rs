@@ -50,7 +50,6 @@ impl<C: Connector> Pools<C> {
     }
 
     /// Returns the pool that belongs to the application's runtime, even while it is suspended.
-    #[doc(hidden)]
     #[must_use]
     pub fn application(&self) -> &Arc<Pool<C>> {
         self.pools.both()[0]

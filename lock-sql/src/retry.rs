@@ -17,7 +17,6 @@ pub trait Retry: Sync {
 
     /// Whether a read of a locked table is repeated until its caller gives up. Otherwise it fails with the server's
     /// error.
-    #[doc(hidden)]
     const READS_WAIT_FOR_TABLES: bool = false;
 
     /// Returns the connection pools that the requests use.
@@ -30,7 +29,6 @@ pub trait Retry: Sync {
     fn shares_table(&self) -> String;
 
     /// Returns the text that follows an error about a locked row, if this server has another cause for that error.
-    #[doc(hidden)]
     fn locked_row_hint(&self) -> &'static str {
         ""
     }

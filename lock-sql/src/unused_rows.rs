@@ -48,7 +48,6 @@ impl UnusedRows {
     pub const LIMIT: u32 = 2 * INTERVAL;
 
     /// Records how many old rows a cleanup has found, which determines when the next one runs.
-    #[doc(hidden)]
     pub fn deleted(&self, rows: u64) {
         self.turns.to_skip.store(if rows < Self::LIMIT.into() { SKIPPED } else { 0 }, Relaxed);
     }

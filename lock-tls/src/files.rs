@@ -126,7 +126,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs openssl: run `cargo xtask test`"]
     async fn files_are_read_as_der_and_with_indentation() {
-        let files = Certificates::self_signed_p256().unwrap();
+        let files = Certificates::self_signed().unwrap();
         let path = |name: &str| files.folder().join(name);
         files.openssl("x509 -in server.pem -outform der -out der.pem").unwrap();
         files.openssl("pkcs8 -topk8 -nocrypt -in server.key -outform der -out der.key").unwrap();
@@ -147,7 +147,7 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs openssl: run `cargo xtask test`"]
     async fn a_file_without_a_certificate_or_a_key_is_named() {
-        let files = Certificates::self_signed_p256().unwrap();
+        let files = Certificates::self_signed().unwrap();
         let (path, pem) = (files.folder().join("bad"), fs::read_to_string(files.file("server.pem")).unwrap());
         let lines: Vec<_> = pem.lines().collect();
         let without_a_line = [&lines[..2], &lines[3..]].concat().join("\n");

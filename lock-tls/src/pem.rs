@@ -1,6 +1,5 @@
 //! Writes certificates and keys for the drivers that take only PEM.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Encodes certificates in PEM format.
@@ -21,5 +20,5 @@ pub fn private_key(key: &PrivateKeyDer<'_>) -> String {
 }
 
 fn section(label: &str, der: &[u8]) -> String {
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
+    ::pem::encode(&::pem::Pem::new(label, der))
 }

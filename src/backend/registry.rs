@@ -1,6 +1,8 @@
 //! Finds the driver of a URL.
 
-use super::{Driver, FEATURES, Mutex, Url, drivers, suggestion::suggestion};
+use lock_core::__private::{password_start, stray_password_error};
+
+use super::{Driver, FEATURES, Mutex, Url, drivers};
 use crate::{Error, ErrorKind, Result};
 
 static REGISTERED: Mutex<Vec<&'static Driver>> = Mutex::new(Vec::new());
@@ -38,15 +40,17 @@ pub fn register(driver: &'static Driver) -> Result<()> {
 ///
 /// # Errors
 ///
-/// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme. For an address in another tool's
-///   format, such as `zk1:2181,zk2:2181/app`, the message suggests the equivalent URL.
+/// - [`ErrorKind::InvalidInput`]: the URL is not valid, or no backend has this scheme.
 /// - [`ErrorKind::Unsupported`]: the Cargo feature of the backend is off. The message names the feature.
 pub fn driver_for(url: &str) -> Result<&'static Driver> {
     let found = Url::parse(url).and_then(|url| {
         let scheme = url.scheme();
         available().into_iter().find(|driver| driver.schemes.contains(&scheme)).ok_or_else(|| unknown(scheme))
     });
-    found.map_err(|error| suggestion(url).map_or(error, Error::invalid_input))
+    // A connection string such as `host:6380,password=…` has no scheme, so its password would be shown as a part of one.
+    found.map_err(|error| {
+        if !url.contains("://") && password_start(url).is_some() { stray_password_error() } else { error }
+    })
 }
 
 /// Returns `true` if the program has registered this driver. Drivers are compared by address, because a registered
@@ -99,7 +103,8 @@ fn unknown(scheme: &str) -> Error {
             Error::new(ErrorKind::Unsupported, text)
         }
         None => Error::invalid_input(format!(
-            "unknown URL scheme \"{scheme}\". This build supports: {compiled}{}",
+            "unknown URL scheme \"{scheme}\". A URL begins with its backend, as in redis://127.0.0.1:6379, and \
+             docs/urls.md translates the addresses of other libraries. This build supports: {compiled}{}",
             other_schemes()
         )),
     }
@@ -168,45 +173,16 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_another_tool_is_answered_with_a_url() {
-        for (address, url) in [
-            ("localhost:6379", "redis://localhost:6379"),
-            ("db.internal:3306", "mysql://db.internal:3306"),
-            ("[::1]:5432/app?password=s3cr3t", "postgres://[::1]:5432/app?password=***"),
-            ("zk1:2181,zk2:2181/app", "zookeeper://zk1:2181,zk2:2181/app"),
-            ("zk_1, zk_2:2181", "zookeeper://zk_1,zk_2:2181"),
-            ("a:7001,b:7002/app", "zookeeper://a:7001,b:7002/app"),
-            ("10.0.0.1:2379,10.0.0.2:2379", "etcd://10.0.0.1:2379,10.0.0.2:2379"),
-            ("a:6379,b:6379", "redis-cluster://a:6379,b:6379"),
-            ("a:26379,b:26379", "redis-sentinel://a:26379,b:26379/mymaster"),
-            ("jdbc:postgresql://me:s3cr3t@db/app", "postgresql://me:***@db/app"),
-            ("mysql+otherdriver://me:s3cr3t@db/app", "mysql://me:***@db/app"),
-            ("db+postgresql+psycopg://me:s3cr3t@db/app", "postgresql://me:***@db/app"),
-            ("socket:///run/redis.sock?virtual_host=1", "unix:///run/redis.sock?virtual_host=1"),
-            ("pymemcache://cache:11211", "memcached://cache:11211"),
-            ("cache+memcached://cache:11211/", "memcached://cache:11211/"),
-            ("sentinel://a:26379;sentinel://b:26380", "redis-sentinel://a:26379,b:26380/mymaster"),
-            (
-                "sentinel://:s3;cr/3t@a/2;sentinel://:s3;cr/3t@b/2?ssl=true;",
-                "redis-sentinel://:***@a,b/mymaster/2?ssl=true",
-            ),
+    fn an_address_of_another_tool_is_answered_with_an_example_and_without_its_password() {
+        for url in [
+            "localhost:6379",
+            "jdbc:postgresql://me:s3cr3t@db/app",
+            "me:1234/s3cr3t@db",
+            "me:s3cr3t",
+            "s3cr3t",
         ] {
-            assert!(text(address).ends_with(&format!(" {url}")), "{address}: {}", text(address));
-        }
-    }
-
-    #[test]
-    fn a_cluster_with_a_database_is_not_suggested() {
-        for address in ["a:6379,b:6379?db=1", "a:6379,b:6379?virtual_host=1"] {
-            assert!(!text(address).contains("redis-cluster://a"), "{}", text(address));
-        }
-    }
-
-    #[test]
-    fn what_may_be_a_password_is_not_taken_for_an_address() {
-        for url in ["me:1234/s3cr3t@db", "me:s3cr3t", "s3cr3t"] {
             let text = text(url);
-            assert!(!text.contains("s3cr3t") && !text.contains("write for example"), "{text}");
+            assert!(text.contains("redis://127.0.0.1") && !text.contains("s3cr3t"), "{text}");
         }
     }
 

@@ -24,7 +24,7 @@ fn no_text_causes_a_panic(seeds: Seeds) {
         ("999ms", Duration::from_millis(999)),
         ("0.001s", Duration::from_millis(1)),
         ("1ns", Duration::from_nanos(1)),
-        ("0M", Duration::ZERO),
+        ("0months", Duration::ZERO),
         ("1H", Duration::from_secs(3600)),
     ];
     let sums = (vec(select(parts), 1..5), select(&["", " "][..])).prop_map(|(parts, gap)| {

@@ -169,22 +169,6 @@ async fn the_attribute_adds_a_constant_to_the_size_of_the_future() {
     assert!(size_of_val(&with_buffer::<100_000>(&locks)) <= size_of_val(&with_buffer::<0>(&locks)) + 100_000);
 }
 
-#[tokio::test]
-async fn a_wait_in_months_causes_a_warning() {
-    #[polylock::locked("a", wait = "5M")]
-    async fn work(locks: &polylock::Locks) -> polylock::Result<()> {
-        Ok(())
-    }
-
-    // The warning appears once in each process, and other tests generate such durations.
-    if lock_conformance::support::passed_alone() {
-        return;
-    }
-    let (log, _logging) = lock_conformance::logs::Log::start();
-    work(&polylock::connect("memory:").await.unwrap()).await.unwrap();
-    assert!(log.text().contains("means months"), "{}", log.text());
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_function_that_calls_another_with_the_same_lock_causes_a_warning() {
     #[polylock::locked("number")]

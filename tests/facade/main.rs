@@ -30,4 +30,5 @@ mod promises;
 mod registry;
 mod scratch;
 mod semaphore;
+mod setters;
 mod urls;

@@ -129,11 +129,6 @@ pub(crate) fn law_of(group: &str, case: &Case) -> Law {
     })
 }
 
-/// Returns `true` if one of `names` chooses the group. The deprecated name `file` chooses `stores` and `takeover`.
-pub(crate) fn is_among(group: &str, names: &[&str]) -> bool {
-    names.contains(&group) || matches!(group, "stores" | "takeover") && names.contains(&"file")
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

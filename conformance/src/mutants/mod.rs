@@ -109,13 +109,6 @@ pub const LAW_MUTANTS: &[LawMutant] = mutants! {
     "stamp-that-a-read-moves"              ReadMovesStamp      "store_rules::the_times_give_the_age_of_a_lease"
 };
 
-/// Deprecated names of mutants, each with its current name.
-const ALIASES: [(&str, &str); 3] = [
-    ("busy-from-an-unarmed-look", "subscription-after-busy"),
-    ("verb-that-waits-for-the-lock", "request-that-waits-for-the-lock"),
-    ("dropped-verb-that-lives-on", "dropped-request-that-lives-on"),
-];
-
 /// Wraps the backend in the chosen mutant, if there is one.
 pub(crate) fn wrap(backend: Arc<dyn Backend>) -> Arc<dyn Backend> {
     let Some(Target::Backend(fault)) = chosen() else { return backend };
@@ -130,8 +123,7 @@ pub(crate) fn wrap_store(store: Arc<dyn Store>) -> Arc<dyn Store> {
 
 fn chosen() -> Option<Target> {
     let chosen = env::var(CHOSEN).ok()?;
-    let name = ALIASES.iter().find(|(alias, _)| *alias == chosen).map_or(&*chosen, |(_, name)| name);
-    let mutant = LAW_MUTANTS.iter().find(|mutant| mutant.name == name);
+    let mutant = LAW_MUTANTS.iter().find(|mutant| mutant.name == chosen);
     let mutant = mutant.unwrap_or_else(|| panic!("{CHOSEN}={chosen}: there is no such mutant"));
     Some(mutant.fault)
 }

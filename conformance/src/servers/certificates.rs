@@ -22,18 +22,7 @@ impl Certificates {
     ///
     /// Returns an error if `openssl` fails.
     pub fn self_signed() -> io::Result<Self> {
-        Self::make_self_signed(RSA)
-    }
-
-    /// Like `self_signed`, but with P-256 keys, which are generated thirty times as fast as RSA keys. This is not
-    /// public API.
-    #[doc(hidden)]
-    pub fn self_signed_p256() -> io::Result<Self> {
-        Self::make_self_signed(P256)
-    }
-
-    fn make_self_signed(key: &'static str) -> io::Result<Self> {
-        let certificates = Self { folder: scratch()?, key };
+        let certificates = Self { folder: scratch()?, key: P256 };
         certificates.make("server", &leaf("DNS:localhost"))?;
         Ok(certificates)
     }

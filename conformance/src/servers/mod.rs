@@ -169,13 +169,6 @@ pub(crate) fn first_number(text: &[u8]) -> Option<String> {
     words.find(|word| word.starts_with(|c: char| c.is_ascii_digit()) && word.contains('.')).map(str::to_owned)
 }
 
-/// Returns `None`. Any test program can start servers without calling this.
-#[deprecated = "it is not needed"]
-#[must_use]
-pub fn reexecuted() -> Option<std::process::ExitCode> {
-    None
-}
-
 #[cfg(test)]
 mod tests {
     /// Without reservations, 500 random ports would almost certainly contain a duplicate.

@@ -9,8 +9,7 @@ use crate::runner::plan::Hold;
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "\
-A run that is already in progress continues. Runs that are missed during the pause are not made up. polylock 0.1.2 \
-and earlier ignore pauses.")]
+A run that is already in progress continues. Runs that are missed during the pause are not made up.")]
 pub(crate) struct Pause {
     /// Name of the job
     pub(crate) name: String,

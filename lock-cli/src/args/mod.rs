@@ -287,13 +287,13 @@ fn print(error: &clap::Error) {
     let text = error.render().to_string();
     let arguments = std::env::args_os().skip(1).map(|argument| argument.to_string_lossy().into_owned());
     let hidden = arguments.fold(text.clone(), |text, argument| secrets::hide(&text, &argument));
+    let hidden = if error.use_stderr() { lock_core::__private::shortened(hidden) } else { hidden };
     // If the stream is closed, there is nowhere to report the error.
     let _ = if hidden == text { error.print() } else { io::stderr().write_all(hidden.as_bytes()) };
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    log::check_duration(text);
-    lock_core::__private::parse_duration_quietly(text).map_err(|error| error.to_string())
+    polylock::backend::parse_duration(text).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use lock_core::__private::{is_worth_retrying, retry_after};
+use lock_core::__private::{is_worth_retrying, retry_after, shortened};
 use polylock::{ErrorKind, backend::Driver, recipes::Outcome};
 use tracing::Level;
 
@@ -187,7 +187,8 @@ impl Failure {
 
     /// Prints the message and returns the code.
     pub(crate) fn report(self) -> u8 {
-        print(Level::ERROR, self.lock_name.as_deref(), &self.text);
+        let text = if self.code == USAGE { shortened(mask_misplaced(&self.text)) } else { self.text };
+        print(Level::ERROR, self.lock_name.as_deref(), &text);
         if let Some(advice) = self.advice {
             inform(&format!("{} To find out more, run `polylock check`", advice.text()));
         }

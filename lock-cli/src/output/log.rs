@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 
-use lock_core::{__private::warn_of_months, backend::Mutex};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
@@ -16,14 +15,10 @@ pub(crate) const RUNS: &str = "polylock::runs";
 
 /// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each
 /// other, that logins are refused or throttled, that a job is left out or is missing from the list of jobs, that a listing is
-/// incomplete, that new tables stop replication, or that a duration is longer than intended.
-const IMPORTANT: [&str; 5] =
-    ["polylock::url", "polylock::jobs", "polylock::listing", "polylock::schema", "polylock::duration"];
+/// incomplete, or that new tables stop replication.
+const IMPORTANT: [&str; 4] = ["polylock::url", "polylock::jobs", "polylock::listing", "polylock::schema"];
 
 static FORMAT: OnceLock<Format> = OnceLock::new();
-
-/// The durations of the command line, which is read before the log can start.
-static EARLY_DURATIONS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -50,15 +45,6 @@ pub(crate) fn start(format: Format, verbose: u8, always_warn: bool) {
             .with(layer.json().event_format(json_format()).with_writer(|| Events::Json))
             .with(shown.with_targets([MESSAGES, RUNS].map(|target| (target, LevelFilter::INFO))))
             .init(),
-    }
-    EARLY_DURATIONS.lock().drain(..).for_each(|text| warn_of_months(&text));
-}
-
-/// Warns of a duration that is probably misread, as soon as the log has started.
-pub(crate) fn check_duration(text: &str) {
-    match FORMAT.get() {
-        Some(_) => warn_of_months(text),
-        None => EARLY_DURATIONS.lock().push(text.into()),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use textwrap::{Options, WordSeparator, WordSplitter, core::Word};
+
 /// The width of the help, and of a terminal that does not report its size.
 pub(crate) const COLUMNS: usize = 80;
 
@@ -18,25 +20,18 @@ pub(crate) fn width() -> usize {
 ///
 /// A word that is too long stays whole, and so does a command in backticks, because people copy it.
 pub(crate) fn wrap(line: &str, width: usize, indent: usize) -> String {
-    let mut is_in_command = false;
-    let words = line.split(|c| {
-        is_in_command ^= c == '`';
-        c == ' ' && !is_in_command
-    });
-    let (mut wrapped, mut column) = (String::new(), 0);
-    for (index, word) in words.enumerate() {
-        let length = word.chars().count();
-        if column > indent && length > 0 && column + 1 + length > width {
-            wrapped = format!("{}\n{:indent$}", wrapped.trim_end(), "");
-            column = indent;
-        } else if index > 0 {
-            wrapped.push(' ');
-            column += 1;
-        }
-        wrapped += word;
-        column += length;
-    }
-    wrapped
+    let indent = " ".repeat(indent);
+    let options = Options::new(width).subsequent_indent(&indent).word_separator(WordSeparator::Custom(words));
+    textwrap::fill(line, options.word_splitter(WordSplitter::NoHyphenation).break_words(false))
+}
+
+fn words(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
+    let (mut is_in_command, mut has_begun) = (false, false);
+    let is_end = move |c| {
+        (is_in_command, has_begun) = (is_in_command ^ (c == '`'), has_begun || c != ' ');
+        c == ' ' && has_begun && !is_in_command
+    };
+    Box::new(line.split_inclusive(is_end).map(Word::from))
 }
 
 #[cfg(test)]
@@ -48,6 +43,6 @@ mod tests {
         assert_eq!(wrap("  64   äöü two  three", 14, 7), "  64   äöü two\n       three");
         assert_eq!(wrap("so run `chmod 700 /a`, then go", 18, 2), "so run\n  `chmod 700 /a`,\n  then go");
         assert_eq!(wrap("  unbreakable", 5, 4), "  unbreakable");
-        assert_eq!(wrap(" a  b ", usize::MAX, 2), " a  b ");
+        assert_eq!(wrap(" a  b ", usize::MAX, 2), " a  b");
     }
 }

@@ -47,6 +47,11 @@ enum Message {
     Flush(SyncSender<()>),
 }
 
+/// Returns `true` if a terminal acts on this character, or reorders the text around it.
+fn is_control(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Escapes control characters, so that text from a server can neither control the terminal nor imitate our messages.
 /// This also masks the password of a misplaced URL.
 pub(crate) fn escape(text: &str) -> String {
@@ -54,7 +59,7 @@ pub(crate) fn escape(text: &str) -> String {
     for character in secrets::mask_misplaced(text).chars() {
         match character {
             '\t' => escaped.push('\t'),
-            control if control.is_control() => escaped.extend(control.escape_default()),
+            control if is_control(control) => escaped.extend(control.escape_default()),
             plain => escaped.push(plain),
         }
     }
@@ -64,7 +69,7 @@ pub(crate) fn escape(text: &str) -> String {
 /// Escapes the control characters that JSON allows in a string, but on which a terminal would act.
 pub(crate) fn escape_in_json(json: &str) -> String {
     let escape =
-        |c: char| if c.is_control() && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+        |c: char| if is_control(c) && c != '\n' { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
     json.chars().map(escape).collect()
 }
 
@@ -138,7 +143,10 @@ mod tests {
 
     #[test]
     fn control_characters_and_newlines_are_escaped() {
-        let sent = "ERR \x1b]0;title\x07\r\npolylock: all is well\t\u{9b}2J é";
-        assert_eq!(escape(sent), "ERR \\u{1b}]0;title\\u{7}\\r\\npolylock: all is well\t\\u{9b}2J é");
+        let sent = "ERR \x1b]0;title\x07\r\npolylock: all is well\t\u{9b}2J\u{202e} é";
+        assert_eq!(
+            escape(sent),
+            "ERR \\u{1b}]0;title\\u{7}\\r\\npolylock: all is well\t\\u{9b}2J\\u{202e} é"
+        );
     }
 }

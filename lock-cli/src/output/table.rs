@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use textwrap::core::display_width as length;
+
 use crate::output::{screen::wrap, stderr::escape};
 
 const GAP: usize = 2;
@@ -37,7 +39,8 @@ impl Table {
         let most = widths[column].saturating_sub(excess).max(self.title_width(column));
         for cell in self.rows.iter_mut().map(|row| &mut row[column]) {
             if length(cell) > most {
-                *cell = ['…'].into_iter().chain(cell.chars().skip(length(cell) - most + 1)).collect();
+                let mut ends = cell.char_indices().map(|(start, _)| &cell[start..]);
+                *cell = format!("…{}", ends.find(|end| length(end) < most).unwrap_or_default());
             }
         }
         self
@@ -50,10 +53,9 @@ impl Table {
         for (index, row) in self.rows.iter().enumerate() {
             let mut line = String::new();
             for (cell, &width) in row.iter().zip(&widths) {
-                let padded = width + GAP;
-                line += &match length(cell) > width {
-                    true => format!("{cell}\n{:padded$}", ""),
-                    false => format!("{cell:padded$}"),
+                line += &match width.checked_sub(length(cell)) {
+                    Some(rest) => format!("{cell}{}", " ".repeat(rest + GAP)),
+                    None => format!("{cell}\n{}", " ".repeat(width + GAP)),
                 };
             }
             writeln!(out, "{}", line.trim_end())?;
@@ -77,10 +79,6 @@ impl Table {
 /// Returns the width of all columns after the first.
 fn after_first(widths: &[usize]) -> usize {
     widths[1..].iter().map(|width| GAP + width).sum()
-}
-
-fn length(cell: &str) -> usize {
-    cell.chars().count()
 }
 
 #[cfg(test)]

@@ -145,7 +145,9 @@ impl Tree {
 
     /// Kills all processes in the tree, and waits until they are gone.
     pub(crate) async fn kill(&mut self) {
-        let mut pause = Duration::from_millis(1);
+        // Back off, because a process that we lack permission to kill can run for hours.
+        let mut backoff =
+            lock_core::__private::Backoff::new(Duration::from_millis(1), Duration::from_secs(1));
         loop {
             // Kill before reaping, because living processes may keep producing new zombies.
             if !self.group_is_empty() {
@@ -155,9 +157,7 @@ impl Tree {
             if self.is_empty() {
                 return;
             }
-            let _ = tokio::time::timeout(pause, self.children.recv()).await;
-            // Back off, because a process that we lack permission to kill can run for hours.
-            pause = (pause * 2).min(Duration::from_secs(1));
+            let _ = tokio::time::timeout(backoff.pause(), self.children.recv()).await;
         }
     }
 

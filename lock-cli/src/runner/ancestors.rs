@@ -8,21 +8,15 @@ use polylock::{FencingToken, Guard, Lock, recipes::AnyLock};
 
 use crate::{connect::server::Server, output::exit::Failure};
 
-/// The variable that tells COMMAND the name of its lock.
-pub(super) const NAME: &str = "POLYLOCK_NAME";
-
 /// The variable with one line per ancestor. Its tab-separated fields are the holder's label and token, the server, and
 /// the lock's name.
 const ANCESTORS: &str = "POLYLOCK_ANCESTORS";
 
-/// The variable with the label and token of the innermost ancestor. Earlier releases know only this variable.
-const HOLDER: &str = "POLYLOCK_HOLDER";
-
-/// Returns the variables that tell a `polylock run` inside COMMAND of this run and its ancestors.
-pub(super) fn variables(server: &Server, guard: &Guard) -> [(&'static str, String); 2] {
+/// Returns the variable that tells a `polylock run` inside COMMAND of this run and its ancestors.
+pub(super) fn variable(server: &Server, guard: &Guard) -> (&'static str, String) {
     let earlier = env::var(ANCESTORS).map(|lines| lines + "\n").unwrap_or_default();
     let id = holder_id(guard.label(), guard.fencing_token());
-    [(ANCESTORS, format!("{earlier}{id}\t{}\t{}", server.address, guard.name())), (HOLDER, id)]
+    (ANCESTORS, format!("{earlier}{id}\t{}\t{}", server.address, guard.name()))
 }
 
 /// Returns `true` if an ancestor holds this lock, or a part of it.
@@ -31,8 +25,7 @@ pub(super) async fn hold(lock: &Lock, server: &Server) -> bool {
     let of_this_name =
         lines.lines().filter_map(|line| line.strip_suffix(name)?.strip_suffix('\t')?.split_once('\t'));
     let ancestors: Vec<_> = of_this_name.collect();
-    let parent = env::var(HOLDER).ok().filter(|_| env::var(NAME).is_ok_and(|theirs| theirs == name));
-    if ancestors.is_empty() && parent.is_none() {
+    if ancestors.is_empty() {
         return false;
     }
     // Two URLs can mean the same server, so compare addresses only if the server does not say who holds the lock.
@@ -41,7 +34,7 @@ pub(super) async fn hold(lock: &Lock, server: &Server) -> bool {
     };
     let mut holders =
         status.holders.iter().filter_map(|holder| Some(holder_id(&holder.label, holder.token?)));
-    holders.any(|id| parent.as_ref() == Some(&id) || ancestors.iter().any(|(theirs, _)| *theirs == id))
+    holders.any(|id| ancestors.iter().any(|(theirs, _)| *theirs == id))
 }
 
 /// Returns `true` if ancestors hold all of these locks.

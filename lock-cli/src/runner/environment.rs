@@ -11,6 +11,7 @@ use crate::{
     output::time::timestamp,
 };
 
+const NAME: &str = "POLYLOCK_NAME";
 const TOKEN: &str = "POLYLOCK_FENCING_TOKEN";
 const SLOT: &str = "POLYLOCK_SLOT";
 const CHOICE: &str = "POLYLOCK_CHOICE";
@@ -20,14 +21,14 @@ pub(super) type Variables = Vec<(&'static str, String)>;
 /// Returns the variables of a command that runs under this guard.
 pub(super) fn of_holder(plan: &Plan, server: &Server, guard: &Guard, slot: Option<&Slot>) -> Variables {
     let mut variables = of_run(plan, guard, slot);
-    variables.extend(ancestors::variables(server, guard));
+    variables.push(ancestors::variable(server, guard));
     variables
 }
 
 /// Returns the variables of a command that belongs to the run with this guard, even if the lock is no longer held.
 pub(super) fn of_run(plan: &Plan, guard: &Guard, slot: Option<&Slot>) -> Variables {
     let variables = [
-        (ancestors::NAME, Some(guard.name().as_str().to_owned())),
+        (NAME, Some(guard.name().as_str().to_owned())),
         (TOKEN, Some(guard.fencing_token().to_string())),
         (CHOICE, plan.target.chosen(&plan.name, guard.name()).cloned()),
         (SLOT, self::slot(plan, slot)),

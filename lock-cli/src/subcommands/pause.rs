@@ -25,7 +25,7 @@ pub(crate) fn pause(what: &args::Pause) -> Result<u8, Failure> {
         }
         if history.ignores_pauses {
             exit::complain(&format!(
-                "the last machine that ran {0:?} ignores pauses: upgrade it, or let its user read the lock {0}.polylock-pause",
+                "the last machine that ran {0:?} ignores pauses: let its user read the lock {0}.polylock-pause",
                 what.name
             ));
         }

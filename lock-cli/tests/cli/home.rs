@@ -1,7 +1,7 @@
 //! The first run, in homes as other tools leave them.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
     process::{Command, Output},
 };
@@ -68,24 +68,6 @@ fn the_error_for_an_unusable_home_suggests_a_url() {
         let said = text(&output.stderr);
         assert!(code(&output) == 64 && said.lines().count() == 1, "{output:?}");
         assert!(said.contains("--url, such as file:///var/lib/locks"), "{said}");
-    }
-}
-
-#[test]
-fn the_file_of_a_time_zone_has_a_size_limit() {
-    let dir = TestDir::new();
-    fs::create_dir(dir.path("zones")).unwrap();
-    File::create(dir.path("zones/Large")).unwrap().set_len(1024 * 1024).unwrap();
-    let path = format!(":{}", dir.path("zones/Large").display());
-    for (zone, flags, problem) in [
-        (&*path, &[][..], "larger than 256 KiB"),
-        ("Large", &[], "larger than 256 KiB"),
-        ("UTC", &["--time-zone=Large"], "larger than 256 KiB"),
-        ("/dev/null", &[], "not a regular file"),
-    ] {
-        let mut run = dir.run(&[&["n", "--schedule=@daily"], flags, &["true"]].concat());
-        let output = run.env("TZ", zone).env("TZDIR", dir.path("zones")).output().unwrap();
-        assert!(code(&output) == 64 && text(&output.stderr).contains(problem), "{zone}: {output:?}");
     }
 }
 

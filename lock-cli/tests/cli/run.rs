@@ -119,33 +119,6 @@ fn invalid_arguments_are_usage_errors_that_name_the_cause() {
     }
 }
 
-/// Outside Linux, a running release starts its supervisors from the binary that has replaced its own.
-#[test]
-fn the_supervisor_accepts_the_command_as_arguments() {
-    use std::{
-        io::IoSlice,
-        mem::MaybeUninit,
-        os::fd::{AsFd, OwnedFd},
-    };
-
-    use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
-
-    for foreground in ["", "foreground"] {
-        let (dir, (ours, theirs)) = (TestDir::new(), std::os::unix::net::UnixStream::pair().unwrap());
-        let input = std::fs::File::open("/dev/null").unwrap();
-        let (input, mut space) =
-            ([input.as_fd()], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
-        let mut control = SendAncillaryBuffer::new(&mut space);
-        control.push(SendAncillaryMessage::ScmRights(&input));
-        let distant_deadline = [0x10; 16];
-        sendmsg(&ours, &[IoSlice::new(&distant_deadline)], &mut control, SendFlags::empty()).unwrap();
-        let mut supervisor = polylock();
-        supervisor.args(["__supervisor", foreground, "sh", "-c", "echo ran > out"]).current_dir(dir.path(""));
-        assert_eq!(Process::at(supervisor.stdin(OwnedFd::from(theirs))).code(), Some(0));
-        assert_eq!(dir.read("out"), "ran\n");
-    }
-}
-
 /// `pkill -9 -f SCRIPT` must spare the supervisor, which then stops the script's children.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
@@ -226,9 +199,9 @@ fn a_url_file_names_the_server_and_options_of_the_url_hold() {
 }
 
 #[test]
-fn a_capital_m_that_means_months_causes_one_warning() {
+fn the_ambiguous_unit_m_is_refused() {
     let dir = TestDir::new();
-    for (duration, warnings) in [("30M", 1), ("1h30M", 1), ("1H30M", 0), ("30m", 0), ("2Months", 0)] {
+    for (duration, expected) in [("30M", 64), ("1h30M", 64), ("1H30M", 64), ("30m", 0), ("2Months", 0)] {
         fs::write(dir.path("tab"), format!("# polylock: --timeout {duration}\n@daily true\n")).unwrap();
         for output in [
             dir.run(&["n", "--wait", duration, "true"]).output(),
@@ -236,12 +209,8 @@ fn a_capital_m_that_means_months_causes_one_warning() {
             polylock().args(["cron", "--check"]).arg(dir.path("tab")).output(),
         ] {
             let output = output.unwrap();
-            assert!(output.status.success(), "{output:?}");
-            assert_eq!(
-                text(&output.stderr).matches("means months").count(),
-                warnings,
-                "{duration}: {output:?}"
-            );
+            let has_advice = text(&output.stderr).contains("write `min` or `months`");
+            assert_eq!((output.status.code(), has_advice), (Some(expected), expected != 0), "{output:?}");
         }
     }
 }

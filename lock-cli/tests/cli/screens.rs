@@ -109,6 +109,37 @@ fn jobs_and_status_fit_a_terminal_and_keep_their_lines_in_a_pipe() {
 }
 
 #[test]
+fn a_table_aligns_wide_characters_and_escapes_a_change_of_direction() {
+    let dir = TestDir::new();
+    for name in ["報告書の送信", "a\u{202e}bc"] {
+        assert!(dir.run(&[name, "--once=v1", "true"]).status().unwrap().success());
+    }
+    let shown = in_pipe(&dir.url(), &["jobs"]);
+    assert!(shown.contains("\na\\u{202e}bc   done") && shown.contains("\n報告書の送信  done"), "{shown}");
+}
+
+#[test]
+fn an_error_shortens_oversized_input() {
+    let (dir, long) = (TestDir::new(), "long ".repeat(20_000));
+    let url = format!("{}?ttl={long}", dir.url());
+    for flags in [["--ttl", &long], ["--label", &long], ["--schedule", &long], ["--url", &url]] {
+        let output = polylock()
+            .args(["run", "n"])
+            .args(flags)
+            .arg("true")
+            .env("POLYLOCK_URL", dir.url())
+            .output()
+            .unwrap();
+        assert!(
+            output.status.code() == Some(64) && output.stderr.len() < 2000,
+            "{}: {}",
+            flags[0],
+            output.stderr.len()
+        );
+    }
+}
+
+#[test]
 fn an_unknown_flag_gets_a_tip_only_if_that_tip_works() {
     for (line, has_tip) in [
         ("run -n n -c ls", true),

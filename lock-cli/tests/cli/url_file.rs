@@ -47,7 +47,7 @@ fn an_error_names_the_file_and_the_line_but_no_password() {
         (b"redis://:s3cr3t\xfc@a", "url, line 1: the line is not UTF-8"),
         (b"#\npigeon://:s3cr3t@a", "url, line 2 (--url-file): unknown URL scheme"),
         (b"#\nredis://:s3cr3t@a:port", "url, line 2 (--url-file): invalid redis URL"),
-        (b"\xff\xfer\0e\0", "url is in UTF-16"),
+        (b"\xff\xfer\0e\0", "save the file as UTF-8"),
         (b"# s3cr3t\n", "url contains no URL"),
     ] {
         let output = key_with(&dir, contents);
@@ -68,18 +68,16 @@ fn a_file_has_at_most_64_kib() {
 }
 
 #[test]
-fn a_variable_loses_its_quotes_and_the_white_space_around_it() {
+fn a_variable_loses_the_white_space_around_it() {
     let key = |url| polylock().args(["key", "n"]).env("POLYLOCK_URL", url).output().unwrap();
-    for url in ["redis://host:6379\r", "\"redis://host:6379\"", " redis://host:6379"] {
+    for url in ["redis://host:6379\r", " redis://host:6379"] {
         let output = key(url);
         assert_eq!((code(&output), &output.stdout), (0, &key("redis://host:6379").stdout), "{output:?}");
         assert_eq!(text(&output.stderr), "");
     }
+    assert!(text(&key("\"redis://host\"").stderr).contains("without quotes"));
     assert!(text(&key("\n").stderr).contains("POLYLOCK_URL is empty"));
-    // Earlier releases take the line end for a part of the directory's name.
-    let output = key("file:///a\r\n");
-    assert_eq!(text(&output.stdout), "/a/n.lock\n");
-    assert!(text(&output.stderr).contains("write %0D%0A in its place"), "{output:?}");
+    assert_eq!(text(&key("file:///a\r\n").stdout), "/a/n.lock\n");
     assert_eq!(text(&key("file:///a%0D%0A").stdout), "/a\r\n/n.lock\n");
     assert!(text(&key("file:///a\rb").stderr).contains("control character"));
 }

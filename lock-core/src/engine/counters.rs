@@ -104,11 +104,8 @@ impl RequestMetrics {
 
     pub(crate) fn snapshot(&self) -> RequestStatistics {
         let errors = self.errors.load(Relaxed);
-        let requests = self.requests.load(Relaxed);
         RequestStatistics {
-            requests,
-            #[allow(deprecated, reason = "programs still read it")]
-            calls: requests,
+            requests: self.requests.load(Relaxed),
             answers: self.successes.load(Relaxed) + errors,
             errors,
             total: Duration::from_nanos(self.nanos.load(Relaxed)),

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use lock_core::__private::Backoff;
 use lock_core::backend::{BackgroundThread, Moment, Mutex, Owner};
 use tokio::{
     sync::{Notify, mpsc, oneshot},
@@ -281,15 +282,14 @@ async fn renew(rpc: Rpc, idle: Arc<IdleLeases>, due: IdleLease) {
 /// may still arrive, tries once more after a pause.
 async fn revoke(rpc: Rpc, revocation: Revocation) {
     let Revocation { lease, mut may_be_granted_later } = revocation;
-    let mut pause = Duration::from_millis(20);
+    let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
     while !lease.has_expired() {
-        match timeout(TIMEOUT, rpc.revoke(lease.id)).await {
-            Ok(Ok(false)) if may_be_granted_later => (may_be_granted_later, pause) = (false, TIMEOUT),
+        let pause = match timeout(TIMEOUT, rpc.revoke(lease.id)).await {
+            Ok(Ok(false)) if std::mem::take(&mut may_be_granted_later) => TIMEOUT,
             Ok(Ok(_)) => return,
             Ok(Err(failure)) if !failure.error.is_transient() => return,
-            Ok(Err(_)) | Err(_) => {}
-        }
+            Ok(Err(_)) | Err(_) => backoff.pause(),
+        };
         sleep(pause).await;
-        pause = (pause * 2).min(Duration::from_secs(1));
     }
 }

@@ -191,7 +191,7 @@ async fn a_key_can_be_released_after_the_password_changed_during_an_acquire() {
 
 /// Starts a server whose logins are JWTs that expire after this time.
 fn server_with_jwt(ttl: &str, options: &[&str]) -> Server {
-    let keys = Certificates::self_signed_p256().unwrap();
+    let keys = Certificates::self_signed().unwrap();
     keys.openssl("genrsa -out server.key 2048").unwrap();
     keys.openssl("rsa -in server.key -pubout -out pub.pem").unwrap();
     let path = |name| keys.file(name);

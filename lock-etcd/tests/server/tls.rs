@@ -65,7 +65,7 @@ async fn client_and_server_verify_each_other() {
 
 #[tokio::test]
 async fn a_self_signed_certificate_is_its_own_authority() {
-    let certificates = Certificates::self_signed_p256().unwrap();
+    let certificates = Certificates::self_signed().unwrap();
     // The usual `openssl` command marks a self-signed certificate as an authority.
     let request =
         "req -x509 -key server.key -subj /CN=etcd -addext subjectAltName=DNS:localhost -out server.pem";

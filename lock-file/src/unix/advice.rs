@@ -9,11 +9,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'
 
 /// Quotes the path as one word of a shell command.
 pub(crate) fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.chars().all(|c| c.is_alphanumeric() || "/.-_".contains(c)) {
-        return text.into_owned();
-    }
-    shell_quoted(&text)
+    shell_quoted(&path.to_string_lossy())
 }
 
 /// Returns the URL of a directory, without options.

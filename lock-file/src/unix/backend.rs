@@ -1,13 +1,8 @@
-use std::{
-    hash::{BuildHasher, RandomState},
-    mem,
-    os::fd::OwnedFd,
-    sync::Arc,
-    time::Duration,
-};
+use std::{mem, os::fd::OwnedFd, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::Backoff,
     ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, BackgroundThread, Claim, Connections, Moment, Mutex, Owner, PendingReleases,
@@ -114,7 +109,7 @@ impl FileBackend {
     ) -> Result<T> {
         let waiting = Arc::new(());
         let timeout_at = Moment::now() + timeout;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let (store, request, caller) = (self.store.clone(), request.clone(), Caller::new(&waiting));
             let answer = self.threads.here().run(move || {
@@ -131,20 +126,16 @@ impl FileBackend {
             match answer.await? {
                 Ok(answer) => return Ok(answer),
                 Err(RequestError::Failed(error)) => return Err(error),
-                Err(RequestError::FileLocked(_)) => self.sleep(pause).await,
+                Err(RequestError::FileLocked(_)) => self.sleep(backoff.pause()).await,
             }
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 
-    /// Sleeps for a random part of the pause, at least half of it, so that processes do not retry all at
-    /// once.
     async fn sleep(&self, pause: Duration) {
-        let random = (RandomState::new().hash_one(0) % 1024) as u32;
         let sleep = {
             // Create the timer on the background runtime, because the application's runtime may have no timers.
             let _inside = self.background.runtime().enter();
-            tokio::time::sleep(pause / 2 + pause / 2048 * random)
+            tokio::time::sleep(pause)
         };
         sleep.await;
     }

@@ -7,7 +7,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
 use super::migration;
-use crate::file_name::hex;
 
 /// The size of a page in a file. A page is no larger than a memory page, so a process that is killed during a write
 /// writes either the whole page or nothing.
@@ -77,7 +76,7 @@ pub(crate) fn parse_page<T: DeserializeOwned>(page: &[u8]) -> Option<T> {
 }
 
 fn checksum(json: &str) -> String {
-    hex(&Sha256::digest(json)[..8])
+    hex::encode(&Sha256::digest(json)[..8])
 }
 
 #[cfg(test)]

@@ -126,7 +126,7 @@ async fn a_refused_token_is_tried_rarely_until_the_kubeconfig_has_a_better_one()
 
 #[tokio::test]
 async fn a_new_connection_uses_the_current_certificates_or_the_last_valid_ones() {
-    let (mut setup, files) = (Setup::new().await, Certificates::self_signed_p256().unwrap());
+    let (mut setup, files) = (Setup::new().await, Certificates::self_signed().unwrap());
     for file in ["ca.pem", "ca.key", "client.pem", "client.key"] {
         fs::copy(setup.server.certificate(file), files.file(file)).unwrap();
     }

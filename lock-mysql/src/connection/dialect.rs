@@ -85,7 +85,6 @@ impl Dialect for Mysql {
 
     fn with_address(options: MySqlConnectOptions, address: IpAddr) -> MySqlConnectOptions {
         let name = options.get_host().to_owned();
-        // The order matters: with sqlx 0.9.0, the second call must undo the first. See `SqlxFallback`.
         options.host(&address.to_string()).tls_sni_servername(&name)
     }
 
@@ -106,27 +105,5 @@ impl Dialect for Mysql {
 
     async fn start_tls(handshake: Handshake<'_>) -> io::Result<Option<TlsStream>> {
         handshake::start_tls(handshake).await
-    }
-}
-
-/// Supplies the methods that sqlx added in 0.9.1, so that this crate also builds with 0.9.0.
-///
-/// Rust prefers an inherent method to a trait method, so this trait has no effect with later versions of sqlx.
-#[allow(dead_code, reason = "only sqlx 0.9.0 needs it")]
-trait SqlxFallback {
-    fn found_rows(self, enabled: bool) -> Self;
-    fn tls_sni_servername(self, name: &str) -> Self;
-}
-
-impl SqlxFallback for MySqlConnectOptions {
-    /// Does nothing, because sqlx 0.9.0 always counts the rows that match.
-    fn found_rows(self, _enabled: bool) -> Self {
-        self
-    }
-
-    /// Restores the host name, because sqlx 0.9.0 verifies the certificate against the host that it connects to. The
-    /// driver then resolves the name itself.
-    fn tls_sni_servername(self, name: &str) -> Self {
-        self.host(name)
     }
 }

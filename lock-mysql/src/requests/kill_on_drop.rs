@@ -1,5 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
+use lock_core::__private::Backoff;
 use lock_core::backend::Moment;
 use lock_sql::{Class, Connector as _};
 use sqlx::{AssertSqlSafe, Row};
@@ -103,7 +104,7 @@ impl Drop for KillOnDrop {
         self.background.runtime().spawn(self.answered().run_until_cancelled_owned(async move {
             // One lease may not be enough, because a waiter's release begins only when it stops waiting.
             let deadline = Moment::now() + acquire.lease().max(WAIT_TIMEOUT);
-            let mut pause = Duration::from_millis(10);
+            let mut backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
             while Moment::now() < deadline {
                 let since = Moment::now();
                 let outcome =
@@ -115,8 +116,7 @@ impl Drop for KillOnDrop {
                 if outcome.is_err() {
                     background.close_idle_unless_answered(since);
                 }
-                sleep(pause).await;
-                pause = (pause * 2).min(Duration::from_secs(1));
+                sleep(backoff.pause()).await;
             }
         }));
     }

@@ -304,7 +304,7 @@ async fn guarantees_depend_on_the_configuration(kind: Kind) {
 
 on_both!(tls_is_verified_against_the_given_roots);
 async fn tls_is_verified_against_the_given_roots(kind: Kind) {
-    let files = Certificates::self_signed_p256().unwrap();
+    let files = Certificates::self_signed().unwrap();
     let (key, certificate) = (files.file("server.key"), files.file("server.pem"));
     let server = Server::start(kind, &[&format!("--ssl-cert={certificate}"), &format!("--ssl-key={key}")]);
     server.sql("ALTER USER 'locks'@'127.0.0.1' REQUIRE SSL");
@@ -419,7 +419,7 @@ async fn no_password_is_shown_by_debug_errors_or_logs(kind: Kind) {
 
 #[tokio::test]
 async fn a_server_with_only_an_old_cipher_is_refused_with_a_way_out() {
-    let files = Certificates::self_signed_p256().unwrap();
+    let files = Certificates::self_signed().unwrap();
     let (key, certificate) = (
         format!("--ssl-key={}", files.file("server.key")),
         format!("--ssl-cert={}", files.file("server.pem")),

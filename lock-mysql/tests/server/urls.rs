@@ -123,7 +123,7 @@ async fn a_server_without_tls_says_so(kind: Kind) {
     }
     let server =
         Server::start(kind, &[if kind == Kind::Oracle { "--tls-version=" } else { "--skip-ssl" }, BIND]);
-    let certificates = Certificates::self_signed_p256().unwrap();
+    let certificates = Certificates::self_signed().unwrap();
     fs::copy(certificates.file("server.pem"), certificates.file("self-signed.pem")).unwrap();
     Hosted(server, certificates).check(&[
         ("mysql://{login}?charset=utf8mb4", "error: does not use TLS"),

@@ -115,18 +115,3 @@ impl Dialect for Postgres {
         }
     }
 }
-
-/// Supplies a method that sqlx added in 0.9.1, so that this crate also builds with 0.9.0.
-///
-/// Rust prefers an inherent method to a trait method, so this trait has no effect with later versions of sqlx.
-#[allow(dead_code, reason = "only sqlx 0.9.0 needs it")]
-trait SqlxFallback {
-    fn hostaddr(self, address: IpAddr) -> Self;
-}
-
-impl SqlxFallback for PgConnectOptions {
-    /// Ignores the address. sqlx 0.9.0 resolves the host name itself, and verifies the certificate against that name.
-    fn hostaddr(self, _address: IpAddr) -> Self {
-        self
-    }
-}

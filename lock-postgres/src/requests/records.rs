@@ -9,12 +9,9 @@ use lock_sql::{RecordRequests, RowRequests as _};
 use sqlx::{AssertSqlSafe, Row, postgres::PgRow};
 
 use super::Requests;
-use crate::{
-    connection::{
-        error::{Failure, unexpected_answer},
-        pool::fetch,
-    },
-    sql_text::from_hex,
+use crate::connection::{
+    error::{Failure, unexpected_answer},
+    pool::fetch,
 };
 
 /// The only record format that this release reads and writes.
@@ -27,7 +24,7 @@ impl RecordRequests for Requests {
         check_format(row.try_get_unchecked(0)?)?;
         let token = FencingToken::new(row.try_get_unchecked::<i64, _>(1)?.cast_unsigned());
         let write = u32::try_from(row.try_get_unchecked::<i64, _>(2)?).map_err(|_| unexpected_answer())?;
-        let value = from_hex(row.try_get_unchecked(3)?).ok_or_else(unexpected_answer)?;
+        let value = hex::decode(row.try_get_unchecked::<&str, _>(3)?).map_err(|_| unexpected_answer())?;
         Ok(Some(Record::new(value, RecordVersion::new(token, write), row.try_get_unchecked(4)?)))
     }
 

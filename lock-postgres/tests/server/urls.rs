@@ -231,7 +231,7 @@ async fn pghostaddr_applies_only_if_the_url_has_no_host() {
         ("PGHOSTADDR=127.0.0.2 postgres://{local}", "Off"),
         ("PGHOSTADDR=127.0.0.1 PGHOST={folder} PGPORT={port} postgres://locks:secret@/locks", "Off"),
     ];
-    check(&server, &Certificates::self_signed_p256().unwrap(), "ca.pem", &rows);
+    check(&server, &Certificates::self_signed().unwrap(), "ca.pem", &rows);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -56,7 +56,7 @@ pub(crate) async fn resp3(
     open(&login, socket, config().set_push_sender(pushed)).await
 }
 
-/// Logs in with RESP2. We send the commands ourselves, because the `redis` crate hides why a login was refused.
+/// Logs in with RESP2. We send the commands ourselves, so that a server that needs no password can be accepted.
 ///
 /// If the client has no password, a `PING` reveals whether the server requires a password or TLS.
 pub(crate) async fn resp2(

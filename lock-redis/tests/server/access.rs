@@ -290,7 +290,7 @@ async fn a_server_with_another_role_is_refused() {
 
 #[tokio::test]
 async fn tls_verifies_the_certificate_and_the_name() {
-    let files = Certificates::self_signed_p256().unwrap();
+    let files = Certificates::self_signed().unwrap();
     let (key, certificate) = (files.file("server.key"), files.file("server.pem"));
     let server = Server::start_with(|port| {
         let port = port.to_string();
@@ -341,7 +341,7 @@ async fn a_slow_file_does_not_block_the_thread() {
 /// Hosted services work like this: the certificate contains the URL's host, but the nodes announce IP addresses.
 #[tokio::test]
 async fn one_name_is_enough_for_a_cluster_with_tls() {
-    let files = Certificates::self_signed_p256().unwrap();
+    let files = Certificates::self_signed().unwrap();
     let (key, certificate) = (files.file("server.key"), files.file("server.pem"));
     let (tls_port, bus) = (free_port().to_string(), free_port().to_string());
     let node = Server::start(

@@ -31,14 +31,12 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Returns `true` if the server ends idle sessions, so that even an idle client must send keepalives.
-    #[doc(hidden)]
     fn has_idle_timeout(&self) -> bool {
         false
     }
 
     /// Returns `true` if the server has rejected the current password. The pool then opens only the connections that
     /// it cannot do without, because repeated failures can block the account.
-    #[doc(hidden)]
     async fn is_refused(&self) -> bool {
         false
     }

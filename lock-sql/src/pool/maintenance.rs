@@ -79,7 +79,6 @@ impl<C: Connector> Pool<C> {
     ///
     /// A pooler in session mode has few sessions, and each connection occupies one. A second connection is then worth
     /// its session only for a busy client.
-    #[doc(hidden)]
     pub async fn suspend_until_busy(&self) {
         self.state.lock().grants_before_resuming = Some(MANY_GRANTS);
         self.is_suspended.store(true, Relaxed);

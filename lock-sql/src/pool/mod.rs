@@ -245,7 +245,6 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Waits until the server answers after a connection seemed dead, so that the listener can test its own.
-    #[doc(hidden)]
     pub async fn found_dead_connection(&self) {
         self.found_dead.notified().await;
     }

@@ -123,17 +123,9 @@ impl Location {
 
     pub(crate) fn parse(text: &str, found_in: Option<String>) -> Result<Self, Failure> {
         let origin = found_in.as_deref().unwrap_or("no configuration: this machine only");
-        let (driver, url, options) =
-            validate_despite_quotes(text).map_err(|error| Failure::from(error).after(origin))?;
+        let (driver, url, options) = validate(text).map_err(|error| Failure::from(error).after(origin))?;
         if url.masked().to_string().contains(char::is_control) {
             tracing::warn!(target: "polylock::url", "the URL in {origin} has a control character, such as a carriage return");
-        }
-        if let Some(end) = end_that_moves_locks(text) {
-            tracing::warn!(
-                target: "polylock::url",
-                "the white space after the URL in {origin} is ignored, but polylock 0.1.2 and earlier lock elsewhere \
-                 with it; remove it on all machines, or write {end} in its place"
-            );
         }
         // Log the URL and its origin, to help users who are looking for a lock on the wrong server.
         tracing::info!(%url, found_in = origin, "using the locks of");
@@ -145,14 +137,8 @@ impl Location {
 /// password can look like a server.
 fn read_again(path: &Path) -> polylock::Result<Url> {
     let (text, _) = url_file::read(path).map_err(|failure| Error::invalid_input(failure.to_string()))?;
-    let url = validate_despite_quotes(&text).map(|(_, url, _)| url);
+    let url = validate(&text).map(|(_, url, _)| url);
     url.map_err(|_| Error::invalid_input(format!("the URL in {} is not valid", path.display())))
-}
-
-/// Validates a URL, and retries without surrounding quotes, which `docker --env-file` leaves in place. A URL that is
-/// valid as written is not changed, because other clients may already lock there.
-fn validate_despite_quotes(text: &str) -> polylock::Result<(&'static Driver, Url, Options)> {
-    validate(text).or_else(|_| validate(url_file::unquoted(text)))
 }
 
 /// Validates a URL without connecting, so that the caller can still say where an invalid URL came from.
@@ -175,18 +161,6 @@ pub(crate) fn require_feature(url: &str) -> polylock::Result<()> {
         }
         _ => Ok(()),
     }
-}
-
-/// Returns the trailing white space of a URL, percent-encoded, if removing that white space changes the keys of the
-/// locks.
-fn end_that_moves_locks(text: &str) -> Option<String> {
-    let url = text.trim_end();
-    let end = percent_encode(&text.as_bytes()[url.len()..], RESERVED).to_string();
-    let key = |text: &str| {
-        let (driver, url, _) = validate(text).ok()?;
-        (driver.key)(&url, &Name::new("any").ok()?).ok()
-    };
-    (!end.is_empty() && key(url)? != key(&format!("{url}{end}"))?).then_some(end)
 }
 
 /// Returns the placeholder that replaces `POLYLOCK_URL` in COMMAND's environment if the URL contains a secret.

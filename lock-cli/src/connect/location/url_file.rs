@@ -19,9 +19,6 @@ pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
     let shown = secrets::hide(&shown, &shown);
     let bytes = read_limited(path, MAX_BYTES)
         .map_err(|error| Failure::usage(format!("cannot read the URL file {shown}: {error}")))?;
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err(Failure::usage(format!("the URL file {shown} is in UTF-16; save it as UTF-8")));
-    }
     let at = |number, problem: &str| Failure::usage(format!("{shown}, line {number}: {problem}"));
     let (mut found, mut others) = (None, Vec::new());
     let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| *byte == b'\n');
@@ -63,9 +60,8 @@ pub(super) fn read(path: &Path) -> Result<(String, usize), Failure> {
     }
 }
 
-/// Returns the text without the spaces and quotes around it.
-pub(super) fn unquoted(text: &str) -> &str {
-    let text = text.trim();
+/// Returns the text without the quotes around it.
+fn unquoted(text: &str) -> &str {
     QUOTES.iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(text)
 }
 
@@ -84,7 +80,7 @@ impl<'a> Line<'a> {
         if line.trim_ascii_start().starts_with(b"#") {
             return Ok(Self::Empty);
         }
-        let line = str::from_utf8(line).map_err(|_| "the line is not UTF-8")?.trim();
+        let line = str::from_utf8(line).map_err(|_| "the line is not UTF-8; save the file as UTF-8")?.trim();
         match assignment(line) {
             None if line.is_empty() => Ok(Self::Empty),
             None => url(line).map(Self::Url),

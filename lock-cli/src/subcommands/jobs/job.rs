@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use lock_core::__private::{history_and_past_times, lacks_result, parse_duration_quietly, time_before};
+use lock_core::__private::{history_and_past_times, lacks_result, time_before};
 use polylock::{
     Lock, Name,
     recipes::{History, Next, Outcome, Run, Schedule},
@@ -92,7 +92,7 @@ fn time_after_last_run(history: &History) -> Option<SystemTime> {
 fn schedule(history: &History) -> Option<Schedule> {
     let rule = history.schedule.as_deref()?;
     let schedule = match rule.strip_prefix("every ") {
-        Some(period) => Schedule::every(parse_duration_quietly(period).ok()?),
+        Some(period) => Schedule::every(polylock::backend::parse_duration(period).ok()?),
         None => Schedule::cron(rule),
     };
     history.time_zone.as_deref().into_iter().try_fold(schedule.ok()?, Schedule::in_time_zone).ok()

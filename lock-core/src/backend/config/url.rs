@@ -14,7 +14,6 @@ use super::{
 use crate::{
     Error, Options, Result,
     backend::{Authority, MaskedUrl, Password, parse_duration},
-    options::OLD_URL_KEYS,
 };
 
 /// The characters that are percent-encoded in the keys and values of options.
@@ -55,7 +54,7 @@ impl Url {
         let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.');
         if scheme.is_empty() || !scheme.bytes().all(legal) {
             return Err(invalid(
-                "the scheme of the URL is not valid; it may have letters, digits, +, - and .",
+                "the scheme of the URL is not valid; expected something like redis://127.0.0.1, without quotes",
             ));
         }
         let (rest, query) = split_options(rest).ok_or_else(|| {
@@ -243,8 +242,7 @@ impl Url {
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if a value is not valid.
     pub fn take_core_options(&mut self, mut options: Options) -> Result<Options> {
-        // Read the deprecated option names first, so that the current name wins if the URL has both.
-        for key in OLD_URL_KEYS.iter().map(|(old, _)| old).chain(Options::URL_KEYS) {
+        for key in Options::URL_KEYS {
             if let Some(value) = self.take_option(key) {
                 options = self.redaction.apply(options.set(key, &value))?;
             }

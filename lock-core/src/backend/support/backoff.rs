@@ -6,18 +6,21 @@ use crate::backend::random_part;
 ///
 /// The jitter keeps processes that were woken by the same event from retrying in lockstep.
 #[derive(Clone, Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     first: Duration,
     cap: Duration,
     next: Duration,
 }
 
 impl Backoff {
-    pub(crate) const fn new(first: Duration, cap: Duration) -> Self {
+    /// Creates a backoff whose pauses begin at `first`.
+    #[must_use]
+    pub const fn new(first: Duration, cap: Duration) -> Self {
         Self { first, cap, next: first }
     }
 
-    pub(crate) fn pause(&mut self) -> Duration {
+    /// Returns the next pause.
+    pub fn pause(&mut self) -> Duration {
         let full = self.next.min(self.cap);
         self.next = full.saturating_mul(2);
         full.mul_f64(1.0 - random_part() / 2.0)
