@@ -30,7 +30,7 @@ pub(crate) fn campaign(lock: &Lock, address: Argument<'_, '_>) -> PyResult<Call>
     let address = text("address", address)?;
     Ok(lock.claim(async move |session, request| {
         let since = Moment::now();
-        let lock = request.wait_for_server(&session, since).await?;
+        let lock = request.lock_to_wait_for(&session).await?;
         let guard = request.acquire(&lock, since).await?;
         let leadership = Election::new(lock).lead(guard, &address).await?;
         Ok(Guard::new(Holder::Leader(leadership), &session, request.is_for_job))

@@ -138,7 +138,7 @@ impl Job {
 
 async fn once(session: &Session, request: &Request, slot: &Slot) -> Result<Once> {
     let since = Moment::now();
-    let lock = request.wait_for_server(session, since).await?;
+    let lock = request.lock_to_wait_for(session).await?;
     let acquire = async |timeout: Option<Duration>| match timeout {
         None => lock.acquire().await.map(Some),
         Some(Duration::ZERO) => lock.try_acquire().await,

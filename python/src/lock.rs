@@ -1,6 +1,5 @@
 use std::{slice, sync::Arc, time::Duration};
 
-use lock_core::__private::retry_after;
 use polylock::{
     Name,
     backend::{Moment, Shares},
@@ -17,9 +16,6 @@ use crate::{
     reports::{History, Status},
     session::{Session, texts},
 };
-
-/// The pause between attempts to open the first connection.
-const RECONNECT: Duration = Duration::from_millis(250);
 
 /// A lock's name and options. This contains no connection, so it stays usable after a fork.
 #[pyclass(frozen)]
@@ -150,7 +146,7 @@ impl Lock {
     fn acquire(&self) -> Result<Call> {
         self.claim(async |session, request| {
             let since = Moment::now();
-            let lock = request.wait_for_server(&session, since).await?;
+            let lock = request.lock_to_wait_for(&session).await?;
             let guard = match request.part {
                 Part::OneOf(_) => request.acquire_any(&session, since).await?,
                 _ => request.acquire(&lock, since).await?,
@@ -162,7 +158,7 @@ impl Lock {
     /// Returns a call that checks whether the lock has a holder. For `lock_any`, every name must have a holder.
     fn is_locked(&self) -> Result<Call> {
         self.call(Kind::Cancellable, async |session, request| {
-            let locks = session.locks().await?;
+            let locks = session.connect().await?;
             for name in request.names() {
                 if locks.lock(name)?.status().await?.holders.is_empty() {
                     return Ok(false);
@@ -205,7 +201,7 @@ impl Lock {
     fn copy_to(&self, target: &Locks) -> Result<Call> {
         let target = target.session()?;
         self.claim(async move |session, request| {
-            let (lock, target) = (request.lock(&session).await?, target.locks().await?);
+            let (lock, target) = (request.lock(&session).await?, target.connect().await?);
             let copied = lock.copy_to(&target, request.wait.unwrap_or_default()).await?;
             let copied = copied.ok_or_else(|| Failure::busy(&request.name))?;
             Ok(copied.target_token > copied.source_token)
@@ -265,14 +261,20 @@ impl Request {
         if let Part::OneOf(names) = &self.part { names } else { slice::from_ref(&self.name) }
     }
 
-    async fn locks(&self, session: &Session) -> polylock::Result<polylock::Locks> {
-        let locks = session.locks().await?;
+    fn locks(&self, session: &Session) -> polylock::Result<polylock::Locks> {
+        let locks = session.locks()?;
         self.max_hold.map_or_else(|| Ok(locks.clone()), |max_hold| locks.with_max_hold(max_hold))
     }
 
     /// Returns the engine's lock for this request, connecting first if necessary.
     pub(crate) async fn lock(&self, session: &Session) -> polylock::Result<polylock::Lock> {
-        let locks = self.locks(session).await?;
+        session.connect().await?;
+        self.lazy_lock(session)
+    }
+
+    /// Returns the engine's lock for this request, which connects when it is used.
+    pub(crate) fn lazy_lock(&self, session: &Session) -> polylock::Result<polylock::Lock> {
+        let locks = self.locks(session)?;
         let lock = match self.part {
             Part::All | Part::OneOf(_) => locks.lock(&self.name)?,
             Part::Reader => locks.lock(&self.name)?.shared(),
@@ -284,29 +286,14 @@ impl Request {
         }
     }
 
-    /// Works like [`lock`](Self::lock), but retries while the server is down: until the timeout, or else for one ttl.
-    /// As for the engine's waiter, a server that throttles is not down, and causes a warning for each ttl.
-    pub(crate) async fn wait_for_server(&self, session: &Session, since: Moment) -> Result<polylock::Lock> {
-        let ttl = self.ttl(session);
-        let (mut deadline, mut warned) = (since + self.wait.unwrap_or(ttl), None);
-        loop {
-            let error = match self.lock(session).await {
-                Ok(lock) => return Ok(lock),
-                Err(error) => error,
-            };
-            let (now, delay) = (Moment::now(), retry_after(&error));
-            if let Some(delay) = delay.filter(|_| self.wait.is_none()) {
-                deadline = now + delay + ttl;
-            }
-            if !error.is_transient() || now >= deadline {
-                return Err(error.into());
-            }
-            if warned.is_none_or(|at| delay.is_some() && now >= at + ttl) {
-                warned = Some(now);
+    /// Works like [`lock`](Self::lock), but if the caller may wait, it leaves an outage to the engine, which retries.
+    pub(crate) async fn lock_to_wait_for(&self, session: &Session) -> polylock::Result<polylock::Lock> {
+        match self.lock(session).await {
+            Err(error) if error.is_transient() && self.wait != Some(Duration::ZERO) => {
                 warn!(name = %self.name, %error, "could not connect; trying again");
+                self.lazy_lock(session)
             }
-            tokio::time::sleep(delay.unwrap_or_default().max(RECONNECT).min(deadline.saturating_since(now)))
-                .await;
+            lock => lock,
         }
     }
 
@@ -329,7 +316,7 @@ impl Request {
     }
 
     async fn acquire_any(&self, session: &Session, since: Moment) -> Result<polylock::Guard> {
-        let any = self.locks(session).await?.lock_any(self.names())?.with_ttl(self.ttl(session))?;
+        let any = self.locks(session)?.lock_any(self.names())?.with_ttl(self.ttl(session))?;
         let guard = match self.time_left(since) {
             None => Some(any.acquire().await?),
             Some(time_left) => any.acquire_within(time_left).await?,

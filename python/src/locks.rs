@@ -82,7 +82,7 @@ impl Locks {
     }
 
     fn statistics(&self) -> Result<Statistics> {
-        Ok(self.session()?.connected().map(|locks| locks.statistics()).unwrap_or_default().into())
+        Ok(self.session()?.used().map(|locks| locks.statistics()).unwrap_or_default().into())
     }
 
     /// Returns `true` if this client has acquired the guard's lock, and has not released it.
@@ -155,7 +155,7 @@ impl Locks {
     {
         Ok(self
             .session()?
-            .call(Kind::Cancellable, |session| async move { call(session.locks().await?).await }))
+            .call(Kind::Cancellable, |session| async move { call(session.connect().await?).await }))
     }
 
     fn is_memory(&self) -> bool {

@@ -5,7 +5,7 @@ use std::{
 
 use polylock::{
     Error, ErrorKind, Name, Options,
-    backend::{Backend, Driver, LazyConnection, Mutex, SharedAttempt, Url, memory::Memory},
+    backend::{Backend, Driver, Mutex, Url, memory::Memory},
 };
 use pyo3::prelude::*;
 use tokio::time::{sleep, timeout};
@@ -36,7 +36,8 @@ pub(crate) struct Session {
     observer: Option<u64>,
     /// The number of the [test](crate::testing) that this session belongs to.
     pub(crate) test: Option<u64>,
-    connection: LazyConnection<polylock::Locks>,
+    /// The engine's client. It starts threads, so the first call that needs it creates it.
+    locks: Mutex<Option<polylock::Locks>>,
     pub(crate) closed: CancellationToken,
     /// Counts the open guards, so that `close` can wait for them.
     pub(crate) guards: TaskTracker,
@@ -74,7 +75,7 @@ impl Session {
             options,
             observer,
             test,
-            connection: LazyConnection::default(),
+            locks: Mutex::default(),
             closed: CancellationToken::new(),
             guards: TaskTracker::new(),
             runner: Runner::current()?,
@@ -103,15 +104,24 @@ impl Session {
         })
     }
 
-    /// Returns the client, connecting if necessary. Concurrent callers share one attempt, and the next call after a
-    /// failure tries again.
-    pub(crate) async fn locks(&self) -> polylock::Result<polylock::Locks> {
-        self.connection.get_or_connect(|| self.connect()).await
+    /// Returns the client, which connects at its first request.
+    pub(crate) fn locks(&self) -> polylock::Result<polylock::Locks> {
+        let mut locks = self.locks.lock();
+        match &*locks {
+            Some(locks) => Ok(locks.clone()),
+            None => Ok(locks.insert(self.open()?).clone()),
+        }
     }
 
-    /// Returns the locks if they are connected.
-    pub(crate) fn connected(&self) -> Option<polylock::Locks> {
-        self.connection.get()
+    /// Returns the client once it has connected. Unlike a request, this may take longer than `request_timeout`.
+    pub(crate) async fn connect(&self) -> polylock::Result<polylock::Locks> {
+        let locks = self.locks()?;
+        locks.ensure_connected().await.map(|()| locks)
+    }
+
+    /// Returns the client if any call has needed it.
+    pub(crate) fn used(&self) -> Option<polylock::Locks> {
+        self.locks.lock().clone()
     }
 
     /// Returns a call that closes the session, and resolves to the names whose release was not confirmed.
@@ -151,30 +161,31 @@ impl Session {
 
     async fn close_engine(&self) -> Vec<String> {
         // Keep the connection, so that a second `close` also waits for the releases.
-        let Some(locks) = self.connected() else { return Vec::new() };
+        let Some(locks) = self.used() else { return Vec::new() };
         texts(&locks.close(Duration::ZERO).await)
     }
 
-    fn connect(&self) -> SharedAttempt<polylock::Locks> {
-        let (server, options, observer) = (self.server.clone(), self.options.clone(), self.observer);
-        SharedAttempt::start(self.runner.handle(), async move {
-            let backend: Box<dyn Backend> = match server {
-                Server::Remote(driver, url) => (driver.connect)(url).await?,
-                Server::Memory(store, _) => Box::new(store),
-            };
-            let locks = polylock::Locks::with_options(backend, options)?;
-            match observer {
-                Some(observer) => locks.with_observer(move |event| logs::add_event(observer, event)),
-                None => Ok(locks),
+    fn open(&self) -> polylock::Result<polylock::Locks> {
+        let (_inside, options) = (self.runner.handle().enter(), self.options.clone());
+        let locks = match self.server.clone() {
+            Server::Remote(driver, url) => {
+                polylock::Locks::lazy(move || (driver.connect)(url.clone()), options)
             }
-        })
+            Server::Memory(store, _) => {
+                polylock::Locks::with_options(Box::new(store) as Box<dyn Backend>, options)
+            }
+        }?;
+        match self.observer {
+            Some(observer) => locks.with_observer(move |event| logs::add_event(observer, event)),
+            None => Ok(locks),
+        }
     }
 }
 
 /// Closes the client in the background. Dropping its last handle here would wait for the releases with the GIL held.
 impl Drop for Session {
     fn drop(&mut self) {
-        if let Some(locks) = self.connected() {
+        if let Some(locks) = self.used() {
             let ttl = self.options.ttl;
             self.runner.dropped.spawn_on(async move { locks.close(ttl).await }, self.runner.handle());
         }

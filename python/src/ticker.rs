@@ -1,14 +1,9 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::__private::retry_after;
-use polylock::{
-    ErrorKind,
-    recipes::{self, Schedule, Slot},
-};
+use polylock::recipes::{self, Schedule, Slot};
 use pyo3::{exceptions::PyTypeError, prelude::*};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
 
 use crate::{
     call::{Call, Kind},
@@ -90,30 +85,12 @@ impl Ticker {
 
 impl State {
     async fn next(&self) -> Result<()> {
-        let lock = self.connect().await?;
+        let lock = self.request.lazy_lock(&self.session)?;
         let mut ticking = self.ticking.lock().await;
         let (ticker, slot) = ticking
             .get_or_insert_with(|| (lock.ticker(&self.schedule).with_retry_after_refusal(RETRY), None));
         *slot = Some(ticker.next().await?);
         Ok(())
-    }
-
-    /// Waits for the first connection, because a server may come back, and a login may be accepted later.
-    async fn connect(&self) -> Result<polylock::Lock> {
-        let mut logged = None;
-        loop {
-            let error = match self.request.lock(&self.session).await {
-                Ok(lock) => return Ok(lock),
-                Err(error) => error,
-            };
-            if matches!(error.kind(), ErrorKind::Closed | ErrorKind::InvalidInput | ErrorKind::Unsupported) {
-                return Err(error.into());
-            }
-            if logged.replace(error.kind()) != Some(error.kind()) {
-                error!(name = %self.request.name, %error, "the job cannot run; trying again until it can");
-            }
-            tokio::time::sleep(retry_after(&error).unwrap_or_default().max(RETRY)).await;
-        }
     }
 
     async fn begin(&self, stopped: &CancellationToken) -> Result<Option<recipes::Job>> {
