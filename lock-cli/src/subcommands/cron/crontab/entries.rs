@@ -1,6 +1,6 @@
 //! The first pass over a crontab: finds the lines with jobs, and the variables and comments that apply to each.
 
-use std::{env, sync::Arc};
+use std::{env, error::Error, sync::Arc};
 
 use clap::Parser;
 use polylock::recipes::Schedule;
@@ -142,7 +142,10 @@ impl Reader {
                 LineOptions::try_parse_from(["polylock"].into_iter().chain(value.split_whitespace()));
             let expected = "expected options such as --attempts 3 --retry-after 30s --timeout 10m --catch-up 1h \
                             --overlap --literal-percent";
-            comments.options = options.map_err(|_| expected)?.or(&comments.options);
+            let problem = |error: clap::Error| {
+                error.source().map_or_else(|| expected.into(), |cause| format!("{cause}; {expected}"))
+            };
+            comments.options = options.map_err(problem)?.or(&comments.options);
         } else if comments.name.replace(unquoted(value).into()).is_some() {
             return Err("the next job already has a name".into());
         }
