@@ -26,10 +26,11 @@ pub(crate) fn wrap(line: &str, width: usize, indent: usize) -> String {
 }
 
 fn words(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
-    let (mut is_in_command, mut has_begun) = (false, false);
-    let is_end = move |c| {
+    let (mut is_in_command, mut has_begun, mut rest) = (false, false, line);
+    let is_end = move |c: char| {
+        rest = &rest[c.len_utf8()..];
         (is_in_command, has_begun) = (is_in_command ^ (c == '`'), has_begun || c != ' ');
-        c == ' ' && has_begun && !is_in_command
+        c == ' ' && has_begun && !is_in_command && !rest.starts_with(' ')
     };
     Box::new(line.split_inclusive(is_end).map(Word::from))
 }
