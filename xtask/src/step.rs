@@ -134,7 +134,6 @@ mod tests {
         let text = run("three", &mut command).unwrap_err().to_string();
         assert!(text.starts_with("three failed") && text.contains("exit status: 3"), "{text}");
         assert!(text.ends_with("RUSTDOCFLAGS='-D warnings' sh -c 'exit 3'"), "{text}");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
         assert!(run("none", &mut Command::new("/nonexistent/program")).is_err());
     }
 }

@@ -93,7 +93,7 @@ async fn a_user_who_may_only_read_sees_locks_and_records() {
     assert_eq!(errors(&*backend).await, [""; 0]);
     assert_eq!(
         errors(&*reader).await,
-        ["etcdctl role grant-permission ROLE --prefix=true readwrite 'polylock/'"]
+        ["etcdctl role grant-permission ROLE --prefix=true readwrite polylock/"]
     );
     let status = reader.status(&holder.name).await.unwrap();
     assert!(status.holders[0].remaining.is_some(), "{status:?}");
@@ -128,7 +128,7 @@ async fn a_wrong_login_and_a_missing_permission_are_permanent_errors() {
     }
     let elsewhere = connect(&format!("etcd://locks:s3cr3t@{address}/b?connect_timeout=30s")).await;
     let error = elsewhere.map(drop).unwrap_err().to_string();
-    assert!(error.ends_with("--prefix=true readwrite 'b/polylock/'"), "{error}");
+    assert!(error.ends_with("--prefix=true readwrite b/polylock/"), "{error}");
     // Redacting the password must not garble the message, even if the password is a word in that message.
     let error =
         connect(&format!("http://locks:password@{address}?connect_timeout=30s")).await.map(drop).unwrap_err();

@@ -87,7 +87,7 @@ fn a_reload_that_drops_a_name_says_how_to_retire_it() {
     wait_for(&dir, "out", "ran");
     fs::write(dir.path("crontab"), "# name: kept\n@yearly echo edited").unwrap();
     replica.signal(Signal::HUP);
-    wait_for(&dir, "err", "`polylock forget 'old'`");
+    wait_for(&dir, "err", "`polylock forget old`");
     replica.signal(Signal::TERM);
     assert_eq!((replica.code(), dir.read("err").matches("forget").count()), (Some(0), 1));
 }

@@ -94,11 +94,11 @@ fn a_system_crontab_that_others_can_change_gets_a_warning_with_the_fix() {
     {
         chmod("", directory);
         chmod("crontab", file);
-        assert_eq!(check().matches("run: chmod go-w '/").count(), warnings, "{directory:o}, {file:o}");
+        assert_eq!(check().matches("run: chmod go-w /").count(), warnings, "{directory:o}, {file:o}");
     }
     chown(dir.path("crontab"), Some(65534), None).unwrap();
     let _replica = start(cron(&dir.url(), &dir).arg("--system"), &dir);
-    wait_for(&dir, "err", "run: chown root '/");
+    wait_for(&dir, "err", "run: chown root /");
     assert!(
         Command::new("sh").args(["-c", check().split_once("run: ").unwrap().1]).status().unwrap().success()
     );
