@@ -162,3 +162,15 @@ def test_loops_threads_and_connections_leave_no_descriptors(redis: Server, name:
         asyncio.run(use())
     # Logging and the background thread keep a few descriptors open.
     until(lambda: descriptors() < before + 15)
+
+
+def test_the_arguments_keep_their_names() -> None:
+    locks = polylock.connect(url="memory:", ttl="1h", grace="1m", max_hold="1d", label="me")
+    with locks.lock(name="orders/42", wait=0, ttl=timedelta(hours=1), shared=False) as guard:
+        guard.sleep(time=0.001)
+    with locks.semaphore(name="pool", permits=3, take=2), pytest.raises(polylock.Busy):
+        locks.semaphore("pool", 3, take=2, wait=0).acquire()
+    assert locks.once(name="migration", key="v1", attempts=2)(work=lambda: "ran")() == "ran"
+    with locks.election(name="leader").campaign(address="a:1") as leadership:
+        leadership.proclaim(address="a:2")
+    assert locks.close(wait=0) == []
