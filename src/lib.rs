@@ -28,11 +28,9 @@
 //!
 //! To control the release yourself, acquire a [`Guard`]. [`Lock::acquire`] waits for the lock, but fails if the server
 //! is down for a whole lease. [`Lock::acquire_within`] keeps trying until a timeout, and [`Lock::try_acquire`] does not
-//! wait. The last two return `None` if the lock is busy. If the server does not answer, they return an [`Error`], never
-//! `None`.
+//! wait. The last two fail with an error that [is busy](Error::is_busy) if someone else holds the lock.
 //!
-//! Match on `Some(guard)`, and keep the guard while you work. `let _guard = lock.try_acquire().await?;` continues
-//! even if the lock is busy, and a discarded guard releases the lock at once. The compiler warns of neither.
+//! Keep the guard while you work, because dropping it releases the lock. [`Guard::release`] fails if the lock was lost.
 //!
 //! You can drop any future at any time. polylock removes a cancelled acquire from the server in the background. A
 //! program that returns from `main` [waits briefly](Locks) for this cleanup, so it leaves no lock behind.
@@ -134,8 +132,8 @@ pub use lock_core::{
 
 /// Runs an async function while it holds a lock.
 ///
-/// The first argument is the name of the lock, as a format string that can use the function's parameters but not their
-/// fields. By default, the attribute takes the [`Locks`] client from the function's parameter `locks`.
+/// The first argument is the name of the lock, as a format string that can use the function's parameters. Its arguments
+/// may follow, as in `"items/{}", order.item`. By default, the attribute takes the [`Locks`] client from the function's parameter `locks`.
 ///
 /// ```
 /// # use polylock::{Locks, Result};
@@ -152,26 +150,48 @@ pub use lock_core::{
 /// | --- | --- |
 /// | `guard = order` | the function can use its [`Guard`] under this name |
 /// | `ttl = "10s"` | as [`Lock::with_ttl`] |
+/// | `max_hold = "1m"` | as [`Lock::with_max_hold`] |
 /// | `wait = "5s"` | if the lock is still busy after this time, return an error that [is busy](Error::is_busy) |
-/// | `locks = self.locks` | the [`Locks`] to use |
+/// | `locks = self.locks` | the [`Locks`] or the [`LockScope`](recipes::LockScope) to use |
+///
+/// Instead of a string, a duration can be any expression of the type [`Duration`](std::time::Duration).
 ///
 /// The function must return a `Result` whose error type implements `From<polylock::Error>`, and the return type cannot
 /// contain `impl Trait`. If the lock is lost, the body is cancelled, as with [`Guard::run`], and the function returns
-/// [`ErrorKind::Lost`]. A body that blocks its thread cannot be cancelled, so if it finishes after a loss, the function
-/// returns its result.
+/// [`ErrorKind::Lost`]. A body that blocks its thread cannot be cancelled, so the function returns that error when the body
+/// has finished, unless the body has an error of its own.
 ///
 /// The function releases the lock before it returns, waiting up to one [`request_timeout`](Options::request_timeout)
-/// for the server. The release does not change the function's result: a failed release is retried in the background,
-/// and a loss that only the release finds is logged as a warning.
+/// for the server. A release that the server does not answer is no error, and is retried in the background.
 ///
 /// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>`, the function does not wait, so that
-/// its future can still be spawned. The lock is released in the background then.
+/// its future can still be spawned. The lock is released in the background then, and a loss that only the release finds
+/// is logged as a warning.
 ///
 /// The attribute also works on methods under `#[async_trait]`. There, the name cannot use a variable from a parameter's
 /// pattern, such as the `id` of `Path(id): Path<u64>`.
 ///
-/// The lock is not reentrant, so calling another function that takes the same lock logs a warning and waits forever.
-/// Give the inner function a `&Guard` instead of the attribute.
+/// The lock is not reentrant, so calling another function that takes the same lock fails with [`ErrorKind::Deadlock`].
+/// To let such functions call each other, give them a scope:
+///
+/// ```
+/// # use std::time::Duration;
+/// # use polylock::{Result, recipes::LockScope};
+/// # struct Order { item: u64 }
+/// const WAIT: Duration = Duration::from_secs(2);
+///
+/// #[polylock::locked("items/{}", order.item, locks = scope, wait = WAIT)]
+/// async fn sell(scope: &LockScope, order: &Order) -> Result<()> {
+///     reserve(scope, order.item).await
+/// }
+///
+/// #[polylock::locked("items/{id}", locks = scope, wait = WAIT, max_hold = "10s")]
+/// async fn reserve(scope: &LockScope, id: u64) -> Result<()> {
+///     Ok(())
+/// }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<()> { sell(&polylock::connect("memory:").await?.scope(), &Order { item: 7 }).await }
+/// ```
 ///
 /// A function that is not `async`, or an invalid argument, is an error at compile time:
 ///

@@ -7,7 +7,7 @@
 
 use std::{convert::Infallible, marker::PhantomData};
 
-pub use lock_core::__private::{busy, release_or_warn, run_enclosed};
+pub use lock_core::__private::{release_after_work, release_or_warn, run_enclosed};
 
 /// The value or the error that a function has returned.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{Lock, Locks, Name};
+use lock_core::{__private::unless_busy, Lock, Locks, Name};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{held::Held, history::History, link::Link};
@@ -41,7 +41,7 @@ impl Client {
 
     /// Tries to acquire the lock once. Returns `None` if the lock is busy.
     pub(crate) async fn try_acquire(&self, name: &Name) -> lock_core::Result<Option<Held>> {
-        let guard = self.lock(name).try_acquire().await?;
+        let guard = unless_busy(self.lock(name).try_acquire().await)?;
         Ok(guard.map(|guard| Held::new(guard, &self.history)))
     }
 
@@ -51,7 +51,7 @@ impl Client {
         name: &Name,
         time_limit: Duration,
     ) -> lock_core::Result<Option<Held>> {
-        let guard = self.lock(name).acquire_within(time_limit).await?;
+        let guard = unless_busy(self.lock(name).acquire_within(time_limit).await)?;
         Ok(guard.map(|guard| Held::new(guard, &self.history)))
     }
 }

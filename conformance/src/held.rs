@@ -45,7 +45,7 @@ impl Held {
     /// Releases the lock and waits for the server's reply.
     pub(crate) async fn release(mut self) -> Result<Ended> {
         match self.take() {
-            Some(guard) => guard.release().await,
+            Some(guard) => ended(guard.release().await),
             None => Ok(Ended::Released),
         }
     }
@@ -65,6 +65,11 @@ impl Held {
         self.history.ended(self.hold, at);
         Some(guard)
     }
+}
+
+/// Returns how a lock has ended, given the result of its release. A loss is an answer here, not an error.
+pub(crate) fn ended(released: Result<()>) -> Result<Ended> {
+    released.map(|()| Ended::Released).or_else(|error| error.loss().map(Ended::Lost).ok_or(error))
 }
 
 impl Deref for Held {

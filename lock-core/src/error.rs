@@ -1,6 +1,6 @@
-use std::{error::Error as StdError, fmt, io, iter, sync::Arc, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, fmt, io, iter, sync::Arc, time::Duration};
 
-use crate::Loss;
+use crate::{Loss, Name};
 
 /// A `Result` with polylock's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -8,8 +8,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 /// The error type for lock operations. It has a [kind](ErrorKind) that you can match on, a message, and an optional
 /// source.
 ///
-/// A busy lock is normally reported as `None` rather than as an error. The exceptions are `#[polylock::locked]` and
-/// [`run_within`](crate::Lock::run_within), which return an error for which [`is_busy`](Self::is_busy) is `true`.
+/// A busy lock is an error too, so that `?` never lets your work run without its lock. Use [`is_busy`](Self::is_busy)
+/// to tell it from a failure.
 ///
 /// A request that failed may still have taken effect on the server, so polylock cleans up after it. Error messages
 /// contain no password, unless the URL has it in a part that is not meant for one.
@@ -23,8 +23,10 @@ struct Inner {
     is_worth_retrying: bool,
     /// How long the server wants its clients to wait, if it has throttled the request.
     retry_after: Option<Duration>,
-    message: String,
-    lock_name: Option<Box<str>>,
+    loss: Option<Loss>,
+    message: Cow<'static, str>,
+    /// The failed operation and its lock. They are formatted only on demand, because a busy try must be cheap.
+    during: Option<(&'static str, Name)>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -34,6 +36,10 @@ struct Inner {
 pub enum ErrorKind {
     /// [`Locks::close`](crate::Locks::close) was called.
     Closed,
+    /// The record has changed since you read it, so [`replace_record`](crate::Guard::replace_record) wrote nothing.
+    Conflict,
+    /// Some work waits for a lock that it already holds.
+    Deadlock,
     /// The server refused the credentials or the operation.
     Denied,
     /// The server stores something else where the lock should be.
@@ -42,7 +48,7 @@ pub enum ErrorKind {
     Internal,
     /// A name, an option, a URL or a path is not valid.
     InvalidInput,
-    /// The lock was lost. [`Loss`] says why.
+    /// The lock was lost. [`Error::loss`] says why.
     Lost,
     /// The call was made outside a Tokio runtime, or the runtime has shut down.
     NoRuntime,
@@ -58,19 +64,26 @@ pub enum ErrorKind {
     Unsupported,
 }
 
-impl Error {
-    /// Creates an error. The message should say what failed and, if possible, how to fix it.
-    #[must_use]
-    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self(Arc::new(Inner {
+impl Inner {
+    fn new(kind: ErrorKind, message: Cow<'static, str>) -> Self {
+        Self {
             kind,
             is_busy: false,
             is_worth_retrying: false,
             retry_after: None,
-            message: message.into(),
-            lock_name: None,
+            loss: None,
+            message,
+            during: None,
             source: None,
-        }))
+        }
+    }
+}
+
+impl Error {
+    /// Creates an error. The message should say what failed and, if possible, how to fix it.
+    #[must_use]
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self(Arc::new(Inner::new(kind, Cow::Owned(message.into()))))
     }
 
     /// Creates an error of the kind [`ErrorKind::InvalidInput`]. A message that repeats oversized input is shortened.
@@ -82,27 +95,12 @@ impl Error {
     /// Creates the error for a lock that stayed busy. Its kind is [`ErrorKind::Timeout`].
     ///
     /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> lock_core::Result<()> {
-    /// # use lock_core::Error;
-    /// # let lock = lock_core::Locks::new(lock_core::memory::Memory::new())?.lock("orders/42")?;
-    /// let guard = lock.try_acquire().await?.ok_or_else(Error::busy)?;
-    /// # drop(guard);
-    /// # Ok(())
-    /// # }
+    /// let error = lock_core::Error::busy();
+    /// assert!(error.is_busy() && error.is_transient());
     /// ```
     #[must_use]
     pub fn busy() -> Self {
-        let message = "the lock is busy".into();
-        Self(Arc::new(Inner {
-            kind: ErrorKind::Timeout,
-            is_busy: true,
-            is_worth_retrying: false,
-            retry_after: None,
-            message,
-            lock_name: None,
-            source: None,
-        }))
+        Self(Arc::new(Inner { is_busy: true, ..Inner::new(ErrorKind::Timeout, "the lock is busy".into()) }))
     }
 
     /// Attaches the underlying error, whose message must not contain a password.
@@ -114,17 +112,36 @@ impl Error {
 
     /// Prefixes the message with the failed operation and the name of the lock.
     #[must_use]
-    pub(crate) fn during(mut self, doing: &str, name: impl AsRef<str>) -> Self {
-        let (inner, name) = (Arc::make_mut(&mut self.0), name.as_ref());
-        inner.message = format!("{doing} {name:?}: {}", inner.message);
-        inner.lock_name = Some(name.into());
+    pub(crate) fn during(mut self, doing: &'static str, name: &Name) -> Self {
+        let inner = Arc::make_mut(&mut self.0);
+        if let Some((doing, name)) = inner.during.replace((doing, name.clone())) {
+            inner.message = format!("{doing} {name:?}: {}", inner.message).into();
+        }
         self
     }
 
     /// Returns the name of the lock whose request failed, if the error's message names one.
     #[must_use]
     pub fn lock_name(&self) -> Option<&str> {
-        self.0.lock_name.as_deref()
+        self.0.during.as_ref().map(|(_, name)| name.as_str())
+    }
+
+    /// Returns why the lock was lost, if its guard has reported the loss.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let lock = lock_core::Locks::new(lock_core::memory::Memory::new())?.lock("orders/42")?;
+    /// let guard = lock.acquire().await?;
+    /// lock.evict().await?;
+    /// guard.ended().await;
+    /// assert_eq!(guard.release().await.unwrap_err().loss(), Some(lock_core::Loss::Evicted));
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn loss(&self) -> Option<Loss> {
+        self.0.loss
     }
 
     /// Returns the category of this error.
@@ -133,7 +150,8 @@ impl Error {
         self.0.kind
     }
 
-    /// Returns `true` if the wait timed out because someone else held the lock.
+    /// Returns `true` if the lock was not acquired because someone else held it. A server that does not answer is never
+    /// reported as busy.
     ///
     /// A web service would typically map this error to HTTP status 409, and other [transient](Self::is_transient)
     /// errors to 503.
@@ -197,6 +215,9 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((doing, name)) = &self.0.during {
+            write!(f, "{doing} {name:?}: ")?;
+        }
         f.write_str(&self.0.message)
     }
 }
@@ -204,7 +225,7 @@ impl fmt::Display for Error {
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Error");
-        out.field("kind", &self.0.kind).field("message", &self.0.message);
+        out.field("kind", &self.0.kind).field("message", &self.to_string());
         if let Some(source) = &self.0.source {
             out.field("source", source);
         }
@@ -220,8 +241,18 @@ impl StdError for Error {
 
 impl From<Loss> for Error {
     fn from(loss: Loss) -> Self {
-        Self::new(ErrorKind::Lost, format!("the lock was lost: {loss}"))
+        let message = format!("the lock was lost: {loss}").into();
+        Self(Arc::new(Inner { loss: Some(loss), ..Inner::new(ErrorKind::Lost, message) }))
     }
+}
+
+/// Turns the error of a busy lock into `None`, and passes on every other error.
+///
+/// # Errors
+///
+/// Returns the error of `acquired` unless it [is busy](Error::is_busy).
+pub fn unless_busy<T>(acquired: Result<T>) -> Result<Option<T>> {
+    acquired.map(Some).or_else(|error| if error.is_busy() { Ok(None) } else { Err(error) })
 }
 
 /// Cuts the middle out of a very long message. Its ends remain, because they name the problem and the remedy.

@@ -15,6 +15,7 @@ use crate::{
     backend::Owner,
     engine::{HeldLock, LockState, Stopwatch},
     guarded::Guarded,
+    hold::Hold,
     nesting::Enclosing,
     state::RecordVersion,
 };
@@ -46,7 +47,7 @@ use crate::{
 /// ```
 #[must_use = "dropping a guard releases its lock immediately"]
 pub struct Guard {
-    pub(crate) lock: HeldLock,
+    pub(crate) lock: Hold,
 }
 
 impl Guard {
@@ -61,7 +62,7 @@ impl Guard {
         {
             runtime.spawn(expire_after_loss(lock.state().clone()));
         }
-        Self { lock }
+        Self { lock: Hold::Own(lock) }
     }
 
     /// Returns the name of the lock.
@@ -291,8 +292,8 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// Returns the [`Loss`] if the lock is lost before `work` finishes. If `work` completes at the moment of the loss,
-    /// its output is returned.
+    /// Returns the [`Loss`] if it has cancelled `work`. Work that finishes without another `await` still returns its
+    /// output, and [`release`](Self::release) then reports the loss.
     ///
     /// A `Loss` converts into an [`Error`], but `?` makes only one conversion. If your error type wraps `Error`, convert
     /// the loss first, or implement `From<Loss>` for your type as well:
@@ -315,7 +316,7 @@ impl Guard {
         Guarded::new(Box::pin(work), Box::pin(self.ended()), None)
     }
 
-    /// Like [`run`](Self::run), but warns if `work` waits for this lock again.
+    /// Like [`run`](Self::run), but `work` gets an error if it waits for this lock again.
     pub(crate) fn run_enclosed<F>(&self, work: Pin<Box<F>>) -> Guarded<F> {
         Guarded::new(work, Box::pin(self.ended()), Some(Enclosing::and(self.lock.state())))
     }
@@ -369,8 +370,10 @@ impl Guard {
         })
     }
 
-    /// Like [`write_record`](Self::write_record), but writes only if the record has the version `expected`. Returns
-    /// `None` if the version differs.
+    /// Like [`write_record`](Self::write_record), but writes only if the record has the version `expected`.
+    ///
+    /// This is optimistic locking: you can read the record and do slow work without the lock, and hold the lock only
+    /// to store the result.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -378,17 +381,19 @@ impl Guard {
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let guard = locks.lock("import")?.acquire().await?;
     /// let version = guard.write_record("line 5000").await?;
-    /// assert!(guard.replace_record(version, "line 6000").await?.is_some());
+    /// guard.replace_record(version, "line 6000").await?;
     ///
     /// // `version` is now out of date.
-    /// assert!(guard.replace_record(version, "line 7000").await?.is_none());
+    /// let error = guard.replace_record(version, "line 7000").await.unwrap_err();
+    /// assert_eq!(error.kind(), lock_core::ErrorKind::Conflict);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`write_record`](Self::write_record).
+    /// Returns [`ErrorKind::Conflict`] if the version differs, and the same errors as
+    /// [`write_record`](Self::write_record).
     ///
     /// # Cancel safety
     ///
@@ -397,24 +402,24 @@ impl Guard {
         &self,
         expected: RecordVersion,
         value: impl AsRef<[u8]> + Send,
-    ) -> Result<Option<RecordVersion>> {
-        self.lock.write_record("", value.as_ref(), Some(expected)).await
+    ) -> Result<RecordVersion> {
+        self.lock.write_record("", value.as_ref(), Some(expected)).await?.ok_or_else(|| {
+            Error::new(ErrorKind::Conflict, "it has changed since it was read")
+                .during("replacing the record of", self.name())
+        })
     }
 
     /// Releases the lock and waits for the server's answer.
     ///
-    /// Returns [`Ended::Lost`] if the lock was lost before. After [`Loss::MaxHold`] or [`Loss::Evicted`], this method
-    /// still waits for the server, and returns the loss even if the release fails. After any other loss, it returns
-    /// immediately, and the lock is released in the background.
+    /// In a [scope](crate::recipes::LockScope), only the last guard of a lock releases it.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> lock_core::Result<()> {
-    /// # use lock_core::Ended;
     /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
     /// let lock = locks.lock("orders/42")?;
     /// let guard = lock.acquire().await?;
-    /// assert_eq!(guard.release().await?, Ended::Released);
+    /// guard.release().await?;
     /// assert!(lock.status().await?.holders.is_empty());
     /// # Ok(())
     /// # }
@@ -422,24 +427,44 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// Returns an error if the server refuses the release or does not answer in time. polylock then retries in the
-    /// background until the release succeeds or the lease ends. Returns [`ErrorKind::NoRuntime`] if the runtime that
+    /// Returns [`ErrorKind::Lost`] if the lock was lost before, so that another process may have held it during your
+    /// work. After [`Loss::MaxHold`] or [`Loss::Evicted`], this method first waits for the server. After any other loss,
+    /// it returns immediately, and the lock is released in the background.
+    ///
+    /// Any other error leaves only the release in doubt, so do not repeat your work. If the server refuses the release
+    /// or does not answer in time, polylock retries in the background until the lease ends. Returns [`ErrorKind::NoRuntime`] if the runtime that
     /// performs background releases has shut down.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the lock is released in the background.
-    pub async fn release(self) -> Result<Ended> {
-        self.lock.release().await
+    pub async fn release(self) -> Result<()> {
+        let name = self.name().clone();
+        match self.lock.release().await? {
+            Ended::Released => Ok(()),
+            Ended::Lost(loss) => Err(Error::from(loss).during("releasing", &name)),
+        }
     }
 
-    /// Releases the lock, and logs a loss or a failure instead of returning it. This method waits for the server's
-    /// answer, so that the next machine does not find the lock busy. A failed release is retried in the background.
+    /// Releases the lock after work that has succeeded, and fails only if the lock was lost. Any other error would make
+    /// the caller repeat finished work.
+    ///
+    /// This waits for the server's answer, so that the next machine does not find the lock busy.
+    pub(crate) async fn release_after_work(self) -> Result<()> {
+        match self.release().await {
+            Err(error) if error.loss().is_none() => {
+                tracing::debug!(%error, "the release has failed");
+                Ok(())
+            }
+            released => released,
+        }
+    }
+
+    /// Like [`release_after_work`](Self::release_after_work), but logs a loss instead of returning it.
     pub(crate) async fn release_or_warn(self) {
         let lock = self.lock.state().clone();
-        match self.release().await {
-            Ok(ended) => lock.warn_if_lost(ended),
-            Err(error) => tracing::debug!(name = %lock.claim.name, %error, "the release has failed"),
+        if let Some(loss) = self.release_after_work().await.err().and_then(|error| error.loss()) {
+            lock.warn_if_lost(Ended::Lost(loss));
         }
     }
 }

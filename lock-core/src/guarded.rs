@@ -20,7 +20,7 @@ pub struct Guarded<F> {
 }
 
 impl<F> Guarded<F> {
-    /// With `enclosing`, a warning is logged if the work waits for one of those locks.
+    /// With `enclosing`, the work gets an error if it waits for one of those locks.
     pub(crate) fn new(
         work: Pin<Box<F>>,
         ended: BoxFuture<'static, Ended>,

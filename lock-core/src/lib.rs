@@ -16,7 +16,7 @@
 //! let lock = locks.lock("orders/42")?;
 //!
 //! let guard = lock.acquire().await?;
-//! assert!(lock.try_acquire().await?.is_none());
+//! assert!(lock.try_acquire().await.unwrap_err().is_busy());
 //! guard.run(async { /* this work is cancelled if the lock is lost */ }).await?;
 //! guard.release().await?;
 //! # Ok(())
@@ -47,6 +47,7 @@ mod error;
 mod fencing;
 mod guard;
 mod guarded;
+mod hold;
 mod lock;
 mod locks;
 mod loss;

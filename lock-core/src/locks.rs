@@ -189,7 +189,8 @@ impl Locks {
     ///
     /// Returns [`ErrorKind::InvalidInput`] if the text is not a valid [`Name`].
     pub fn lock(&self, name: impl AsRef<str>) -> Result<Lock> {
-        Ok(Lock { name: Name::new(name)?, engine: self.engine.clone(), settings: self.settings.clone() })
+        let (engine, settings) = (self.engine.clone(), self.settings.clone());
+        Ok(Lock { name: Name::new(name)?, engine, settings, scope: None })
     }
 
     /// Returns a semaphore: a lock that up to `permits` guards hold together.
@@ -208,7 +209,7 @@ impl Locks {
     /// let converters = locks.semaphore("converters", 5)?;
     /// let permit = converters.acquire().await?;
     /// let large = converters.permits(4)?.acquire().await?; // four of the five
-    /// assert!(converters.try_acquire().await?.is_none());
+    /// assert!(converters.try_acquire().await.unwrap_err().is_busy());
     /// # drop((permit, large));
     /// # Ok(())
     /// # }

@@ -1,14 +1,10 @@
-//! Warns when the work of `run_within` or `#[locked]` waits for the lock that it already holds.
+//! Recognises work that waits for a lock which is released only when that work has ended.
 
 use std::sync::Arc;
 
-use tracing::warn;
+use tokio::task;
 
-use crate::{
-    Name,
-    backend::Shares,
-    engine::{Engine, LockState},
-};
+use crate::{Error, ErrorKind, Lock, Result, backend::Shares, engine::LockState};
 
 tokio::task_local! {
     /// Unlike a task's ID, a task-local value tells the branches of a `join!` apart.
@@ -16,14 +12,18 @@ tokio::task_local! {
 }
 
 /// The locks under which some work runs.
-#[derive(Clone, Default)]
-pub(crate) struct Enclosing(Arc<[Arc<LockState>]>);
+#[derive(Clone)]
+pub(crate) struct Enclosing {
+    locks: Arc<[Arc<LockState>]>,
+    /// The task that does the work. The work may poll other tasks, as `LocalSet::run_until` does, and those outlive it.
+    task: Option<task::Id>,
+}
 
 impl Enclosing {
     /// Returns the locks that enclose the caller, together with `lock`.
     pub(crate) fn and(lock: &Arc<LockState>) -> Self {
-        let outer = ENCLOSING.try_with(Self::clone).unwrap_or_default();
-        Self(outer.0.iter().chain([lock]).cloned().collect())
+        let locks = with_enclosing(|outer| outer.iter().chain([lock]).cloned().collect());
+        Self { locks: locks.unwrap_or_else(|| [lock.clone()].into()), task: task::try_id() }
     }
 
     pub(crate) fn enter<T>(&self, poll: impl FnOnce() -> T) -> T {
@@ -31,18 +31,22 @@ impl Enclosing {
     }
 }
 
-/// Logs a warning if a wait for this lock cannot succeed until the caller's own work has ended.
-pub(crate) fn warn_if_enclosed(engine: &Engine, name: &Name, shares: Shares) {
+/// Returns an error if a wait for this lock cannot succeed until the caller's own work has ended.
+pub(crate) fn check(lock: &Lock) -> Result<()> {
     let blocks = |held: &Arc<LockState>| {
-        held.claim.name == *name
-            && Arc::ptr_eq(&held.requests, &engine.requests)
-            && [held.claim.shares, shares].contains(&Shares::ALL)
+        held.claim.name == lock.name
+            && Arc::ptr_eq(&held.requests, &lock.engine.requests)
+            && !Shares::fit([held.claim.shares, lock.settings.shares])
     };
-    if ENCLOSING.try_with(|locks| locks.0.iter().any(blocks)).unwrap_or(false) {
-        warn!(
-            %name,
-            "this work waits for a lock that it already holds, and locks are not reentrant; pass the `&Guard` to the \
-             inner function, or make both functions acquire the lock through one `LockScope`"
-        );
+    if with_enclosing(|locks| locks.iter().any(blocks)) != Some(true) {
+        return Ok(());
     }
+    let text = "this work already holds the lock, and would wait for itself; pass the `&Guard` to the inner function, \
+                or take the lock from one `LockScope` in both functions";
+    Err(Error::new(ErrorKind::Deadlock, text).during("acquiring", &lock.name))
+}
+
+/// Calls `read` with the locks that enclose the caller, if there are any.
+fn with_enclosing<T>(read: impl FnOnce(&[Arc<LockState>]) -> T) -> Option<T> {
+    ENCLOSING.try_with(|outer| (outer.task == task::try_id()).then(|| read(&outer.locks))).ok()?
 }

@@ -139,8 +139,8 @@ impl Options {
 
     /// Sets [`label`](Self::label).
     #[must_use]
-    pub fn with_label(mut self, label: impl Into<Arc<str>>) -> Self {
-        self.label = Some(label.into());
+    pub fn with_label(mut self, label: impl AsRef<str>) -> Self {
+        self.label = Some(label.as_ref().into());
         self
     }
 

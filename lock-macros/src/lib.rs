@@ -19,7 +19,7 @@ mod boxed;
 use std::time::Duration;
 
 use proc_macro2::{Span, TokenStream};
-use quote::{quote, quote_spanned};
+use quote::{format_ident, quote, quote_spanned};
 use syn::{
     Error, Expr, Ident, ItemFn, LitStr, Result, ReturnType, Token, Type,
     parse::{Parse, ParseStream},
@@ -35,10 +35,12 @@ pub fn locked(
     expand(attribute.into(), function.into()).unwrap_or_else(Error::into_compile_error).into()
 }
 
-/// The attribute's arguments: `"NAME", ttl = "DURATION", wait = "DURATION", locks = EXPRESSION, guard = IDENTIFIER`.
+/// The attribute's arguments: a format string for the name, its arguments, and options such as `wait = "5s"`.
 struct Arguments {
     name: LitStr,
-    ttl: Option<TokenStream>,
+    name_arguments: Vec<Expr>,
+    /// The calls that change the lock's options, such as `.with_ttl(…)?`.
+    options: TokenStream,
     wait: Option<TokenStream>,
     locks: Expr,
     guard: Option<Ident>,
@@ -49,28 +51,44 @@ impl Parse for Arguments {
         let name = input.parse().map_err(|error| {
             Error::new(error.span(), "expected the name of the lock, such as \"orders/{id}\"")
         })?;
-        let mut arguments = Self { name, ttl: None, wait: None, locks: parse_quote!(locks), guard: None };
+        let (name_arguments, options, locks) = (Vec::new(), TokenStream::new(), parse_quote!(locks));
+        let mut arguments = Self { name, name_arguments, options, wait: None, locks, guard: None };
         while !input.is_empty() {
             input.parse::<Token![,]>()?;
             if input.is_empty() {
                 break;
             }
+            if !(input.peek(Ident) && input.peek2(Token![=])) || input.peek2(Token![==]) {
+                arguments.name_arguments.push(input.parse()?);
+                continue;
+            }
             let key: Ident = input.parse()?;
             input.parse::<Token![=]>()?;
             match key.to_string().as_str() {
-                "ttl" => arguments.ttl = Some(duration(input)?),
+                "ttl" | "max_hold" => {
+                    let (setter, duration) = (format_ident!("with_{key}"), duration(input)?);
+                    arguments.options.extend(quote!(.#setter(#duration)?));
+                }
                 "wait" => arguments.wait = Some(duration(input)?),
                 "locks" => arguments.locks = input.parse()?,
                 "guard" => arguments.guard = Some(input.parse()?),
-                _ => return Err(Error::new(key.span(), "expected `ttl`, `wait`, `locks` or `guard`")),
+                _ => {
+                    return Err(Error::new(
+                        key.span(),
+                        "expected `ttl`, `max_hold`, `wait`, `locks` or `guard`",
+                    ));
+                }
             }
         }
         Ok(arguments)
     }
 }
 
-/// Parses a duration, and returns an expression for it.
+/// Parses a duration in a string, or any other expression of the type `Duration`.
 fn duration(input: ParseStream<'_>) -> Result<TokenStream> {
+    if !input.peek(LitStr) {
+        return input.parse().map(|expression: Expr| quote!(#expression));
+    }
     let text: LitStr = input.parse()?;
     let duration = humantime::parse_duration(&text.value())
         .map_err(|_| Error::new(text.span(), "expected a duration, such as \"10s\""))?;
@@ -107,13 +125,11 @@ fn expand(attribute: TokenStream, function: TokenStream) -> Result<TokenStream> 
 
 /// Returns a block that runs `block` while it holds the lock.
 fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> TokenStream {
-    let Arguments { name, ttl, wait, locks, guard } = arguments;
+    let Arguments { name, name_arguments, options, wait, locks, guard } = arguments;
     let hidden = Span::mixed_site();
-    let ttl = ttl.map(|ttl| quote!(.with_ttl(#ttl)?));
     let acquire = match wait {
-        Some(wait) => {
-            quote_spanned!(hidden=> lock.acquire_within(#wait).await?.ok_or_else(|| ::polylock::__locked::busy(&lock))?)
-        }
+        // Evaluate the timeout first, so that no temporary value of its expression is kept during the wait.
+        Some(wait) => quote_spanned!(hidden=> { let wait = #wait; lock.acquire_within(wait).await? }),
         None => quote_spanned!(hidden=> lock.acquire().await?),
     };
     // The hygienic span hides the generated variables from the function's body, which may use the same names.
@@ -121,7 +137,7 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
     let (ok, err) = (quote!(::std::result::Result::Ok), quote!(::std::result::Result::Err));
     quote_spanned! {hidden=>
         {
-            let lock = (#locks).lock(::std::format!(#name))?#ttl;
+            let lock = (#locks).lock(::std::format!(#name #(, #name_arguments)*))?#options;
             let guard = #acquire;
             let held = &guard;
             #[allow(unused_braces)]
@@ -141,7 +157,10 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                 match output {
                     #ok(value) => match ::polylock::__locked::Returned(value).keep() {
                         #ok(kept) => #ok(kept),
-                        #err(value) => return #ok(value),
+                        #err(value) => {
+                            guard.ensure(::std::time::Duration::ZERO)?;
+                            return #ok(value);
+                        }
                     },
                     #err(error) => match ::polylock::__locked::Returned(error).keep() {
                         #ok(kept) => #err(kept),
@@ -149,11 +168,15 @@ fn under_lock(arguments: Arguments, output: &Type, block: &TokenStream) -> Token
                     },
                 }
             };
-            // The release must not change the result of the finished work.
-            ::polylock::__locked::release_or_warn(guard).await;
             match kept {
-                #ok(value) => #ok(value.into_inner()),
-                #err(error) => #err(error.into_inner()),
+                #ok(value) => {
+                    ::polylock::__locked::release_after_work(guard).await?;
+                    #ok(value.into_inner())
+                }
+                #err(error) => {
+                    ::polylock::__locked::release_or_warn(guard).await;
+                    #err(error.into_inner())
+                }
             }
         }
     }
@@ -184,7 +207,7 @@ mod tests {
             (quote!(), "expected the name of the lock"),
             (quote!(orders), "expected the name of the lock"),
             (quote!("a", ttl = "soon"), "expected a duration"),
-            (quote!("a", lease = "10s"), "expected `ttl`, `wait`, `locks` or `guard`"),
+            (quote!("a", lease = "10s"), "expected `ttl`, `max_hold`, `wait`, `locks` or `guard`"),
         ] {
             let error = expand(attribute, function.clone()).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");

@@ -16,10 +16,10 @@
 //! let backend = MemcachedBackend::connect(MemcachedOptions::new("cache.internal")).await?;
 //! let locks = Locks::new(backend)?;
 //!
-//! if let Some(guard) = locks.lock("thumbnails/42")?.try_acquire().await? {
-//!     // Refresh the cache entry. Other processes use the old entry meanwhile.
-//!     guard.release().await?;
-//! }
+//! // This fails if another process is refreshing the cache entry already.
+//! let guard = locks.lock("thumbnails/42")?.try_acquire().await?;
+//! guard.run(async { /* Refresh the entry. */ }).await?;
+//! guard.release().await?;
 //! # Ok(()) }
 //! ```
 //!

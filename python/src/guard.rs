@@ -95,7 +95,10 @@ impl Guard {
             let Held { holder, session: _session, _counted, .. } = held;
             let (was_held, ended) = (holder.is_held(), holder.ended());
             let ended = match Arc::into_inner(holder) {
-                Some(holder) => holder.end(outcome).await?,
+                Some(holder) => match holder.end(outcome).await {
+                    Ok(()) => Ended::Released,
+                    Err(error) => Ended::Lost(error.loss().ok_or(error)?),
+                },
                 // The claim is still shared, and its last user releases the lock.
                 None if was_held => Ended::Released,
                 None => ended.await,
@@ -218,13 +221,13 @@ impl Held {
 }
 
 impl Holder {
-    async fn end(self, outcome: Option<Outcome>) -> polylock::Result<Ended> {
+    async fn end(self, outcome: Option<Outcome>) -> polylock::Result<()> {
         match (self, outcome) {
             (Self::Lock(guard), _) => guard.release().await,
             (Self::Leader(leadership), _) => leadership.resign().await,
             (Self::Job(job), _) if !job.is_held() => job.fail(Outcome::Lost).await,
             (Self::Job(job), Some(outcome)) => job.fail(outcome).await,
-            (Self::Job(job), None) => job.complete().await.map(|()| Ended::Released),
+            (Self::Job(job), None) => job.complete().await,
         }
     }
 }

@@ -3,6 +3,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use lock_core::__private::unless_busy;
 use polylock::{
     backend::Moment,
     recipes::{Once, Schedule, Skip, Slot},
@@ -140,9 +141,9 @@ async fn once(session: &Session, request: &Request, slot: &Slot) -> Result<Once>
     let since = Moment::now();
     let lock = request.lock_to_wait_for(session).await?;
     let acquire = async |timeout: Option<Duration>| match timeout {
-        None => lock.acquire().await.map(Some),
+        None => lock.acquire().await,
         Some(Duration::ZERO) => lock.try_acquire().await,
         Some(timeout) => lock.acquire_within(timeout).await,
     };
-    Ok(lock.once_with(slot, request.time_left(since), acquire).await?.unwrap_or(Once::TooLate))
+    Ok(unless_busy(lock.once_with(slot, request.time_left(since), acquire).await)?.unwrap_or(Once::TooLate))
 }

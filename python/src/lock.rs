@@ -1,5 +1,6 @@
 use std::{slice, sync::Arc, time::Duration};
 
+use lock_core::__private::unless_busy;
 use polylock::{
     Name,
     backend::{Moment, Shares},
@@ -202,7 +203,7 @@ impl Lock {
         let target = target.session()?;
         self.claim(async move |session, request| {
             let (lock, target) = (request.lock(&session).await?, target.connect().await?);
-            let copied = lock.copy_to(&target, request.wait.unwrap_or_default()).await?;
+            let copied = unless_busy(lock.copy_to(&target, request.wait.unwrap_or_default()).await)?;
             let copied = copied.ok_or_else(|| Failure::busy(&request.name))?;
             Ok(copied.target_token > copied.source_token)
         })
@@ -308,19 +309,19 @@ impl Request {
 
     pub(crate) async fn acquire(&self, lock: &polylock::Lock, since: Moment) -> Result<polylock::Guard> {
         let guard = match self.time_left(since) {
-            None => Some(lock.acquire().await?),
-            Some(Duration::ZERO) => lock.try_acquire().await?,
-            Some(time_left) => lock.acquire_within(time_left).await?,
+            None => lock.acquire().await,
+            Some(Duration::ZERO) => lock.try_acquire().await,
+            Some(time_left) => lock.acquire_within(time_left).await,
         };
-        guard.ok_or_else(|| Failure::busy(&self.name))
+        unless_busy(guard)?.ok_or_else(|| Failure::busy(&self.name))
     }
 
     async fn acquire_any(&self, session: &Session, since: Moment) -> Result<polylock::Guard> {
         let any = self.locks(session)?.lock_any(self.names())?.with_ttl(self.ttl(session))?;
         let guard = match self.time_left(since) {
-            None => Some(any.acquire().await?),
-            Some(time_left) => any.acquire_within(time_left).await?,
+            None => any.acquire().await,
+            Some(time_left) => any.acquire_within(time_left).await,
         };
-        guard.ok_or_else(|| Failure::all_busy(&self.name))
+        unless_busy(guard)?.ok_or_else(|| Failure::all_busy(&self.name))
     }
 }

@@ -5,6 +5,7 @@ use crate::{Result, recipes};
 
 /// A pool of locks from which you acquire whichever is free. See [`Locks::lock_any`].
 #[derive(Clone, Debug)]
+#[must_use = "a pool protects nothing until you acquire one of its locks"]
 pub struct AnyLock {
     any: recipes::AnyLock,
     locks: Locks,
@@ -46,27 +47,21 @@ impl AnyLock {
         Ok(Guard::new(self.locks.block_on(self.any.acquire())?, &self.locks))
     }
 
-    /// Waits up to `timeout` for one of the locks. Returns `None` if all are still busy then. See
-    /// [`crate::recipes::AnyLock::acquire_within`].
-    ///
-    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
+    /// Waits up to `timeout` for one of the locks. See [`crate::recipes::AnyLock::acquire_within`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::AnyLock::acquire_within`].
-    pub fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
-        let guard = self.locks.block_on(self.any.acquire_within(timeout))?;
-        Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
+    pub fn acquire_within(&self, timeout: Duration) -> Result<Guard> {
+        Ok(Guard::new(self.locks.block_on(self.any.acquire_within(timeout))?, &self.locks))
     }
 
-    /// Tries each lock without waiting. Returns `None` if all are busy. See [`crate::recipes::AnyLock::try_acquire`].
-    ///
-    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
+    /// Tries each lock without waiting. See [`crate::recipes::AnyLock::try_acquire`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::AnyLock::try_acquire`].
-    pub fn try_acquire(&self) -> Result<Option<Guard>> {
+    pub fn try_acquire(&self) -> Result<Guard> {
         self.acquire_within(Duration::ZERO)
     }
 }

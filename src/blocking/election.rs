@@ -5,7 +5,7 @@ use super::{
     held::{Held, Holder},
 };
 use crate::{
-    Ended, Result,
+    Result,
     recipes::{self, Leader},
 };
 
@@ -91,7 +91,7 @@ impl Leadership {
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::Leadership::resign`].
-    pub fn resign(self) -> Result<Ended> {
+    pub fn resign(self) -> Result<()> {
         self.0.finish(|leadership, locks| locks.block_on(leadership.resign()))
     }
 }

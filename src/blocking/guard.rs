@@ -46,7 +46,7 @@ pub trait GuardExt: sealed::Sealed {
         &self,
         expected: RecordVersion,
         value: impl AsRef<[u8]>,
-    ) -> Result<Option<RecordVersion>>;
+    ) -> Result<RecordVersion>;
 
     /// Waits until the lock is no longer held. See [`crate::Guard::ended`].
     ///
@@ -66,7 +66,7 @@ impl Guard {
     /// # Errors
     ///
     /// Returns the same errors as [`crate::Guard::release`].
-    pub fn release(self) -> Result<Ended> {
+    pub fn release(self) -> Result<()> {
         self.0.finish(|guard, locks| locks.block_on(guard.release()))
     }
 }
@@ -88,7 +88,7 @@ impl GuardExt for crate::Guard {
         &self,
         expected: RecordVersion,
         value: impl AsRef<[u8]>,
-    ) -> Result<Option<RecordVersion>> {
+    ) -> Result<RecordVersion> {
         BackgroundThread::shared()?.runtime().block_on(self.replace_record(expected, value.as_ref()))
     }
 

@@ -88,7 +88,7 @@ impl Job {
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::Job::fail`].
-    pub fn fail(self, outcome: recipes::Outcome) -> Result<crate::Ended> {
+    pub fn fail(self, outcome: recipes::Outcome) -> Result<()> {
         self.0.finish(|job, locks| locks.block_on(job.fail(outcome)))
     }
 

@@ -9,6 +9,7 @@ use crate::{
 
 /// A lock, identified by its name.
 #[derive(Clone, Debug)]
+#[must_use = "a lock protects nothing until you acquire it"]
 pub struct Lock {
     pub(super) lock: crate::Lock,
     pub(super) locks: Locks,
@@ -54,8 +55,25 @@ impl Lock {
         Ok(Self { lock: self.lock.with_ttl(ttl)?, locks: self.locks })
     }
 
+    /// Returns this lock with a different `max_hold`. See [`crate::Lock::with_max_hold`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`crate::Lock::with_max_hold`].
+    pub fn with_max_hold(self, max_hold: Duration) -> Result<Self> {
+        Ok(Self { lock: self.lock.with_max_hold(max_hold)?, locks: self.locks })
+    }
+
+    /// Returns this lock with a different label. See [`crate::Lock::with_label`].
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`crate::Lock::with_label`].
+    pub fn with_label(self, label: impl AsRef<str>) -> Result<Self> {
+        Ok(Self { lock: self.lock.with_label(label)?, locks: self.locks })
+    }
+
     /// Returns a handle that acquires this lock for reading, together with other readers. See [`crate::Lock::shared`].
-    #[must_use]
     pub fn shared(&self) -> Self {
         Self::new(self.lock.shared(), &self.locks)
     }
@@ -78,28 +96,22 @@ impl Lock {
         Ok(Guard::new(self.locks.block_on(self.lock.acquire())?, &self.locks))
     }
 
-    /// Waits up to `timeout` for the lock. Returns `None` if it is still busy then. See [`crate::Lock::acquire_within`].
-    ///
-    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
+    /// Waits up to `timeout` for the lock. See [`crate::Lock::acquire_within`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::Lock::acquire_within`].
-    pub fn acquire_within(&self, timeout: Duration) -> Result<Option<Guard>> {
-        let guard = self.locks.block_on(self.lock.acquire_within(timeout))?;
-        Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
+    pub fn acquire_within(&self, timeout: Duration) -> Result<Guard> {
+        Ok(Guard::new(self.locks.block_on(self.lock.acquire_within(timeout))?, &self.locks))
     }
 
-    /// Tries to acquire the lock without waiting. Returns `None` if it is busy. See [`crate::Lock::try_acquire`].
-    ///
-    /// Check for `None`, and keep the guard while you work. The compiler warns of neither mistake.
+    /// Tries to acquire the lock without waiting. See [`crate::Lock::try_acquire`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::Lock::try_acquire`].
-    pub fn try_acquire(&self) -> Result<Option<Guard>> {
-        let guard = self.locks.block_on(self.lock.try_acquire())?;
-        Ok(guard.map(|guard| Guard::new(guard, &self.locks)))
+    pub fn try_acquire(&self) -> Result<Guard> {
+        Ok(Guard::new(self.locks.block_on(self.lock.try_acquire())?, &self.locks))
     }
 
     /// Waits until either another process has completed the job for this slot, or it is this process's turn to run it.
@@ -112,17 +124,17 @@ impl Lock {
         Once::new(self.locks.block_on(self.lock.once(slot))?, &self.locks)
     }
 
-    /// Like [`once`](Self::once), but waits only up to `timeout`. Returns `None` if the lock is still busy then. This
-    /// is the blocking counterpart of [`crate::Lock::once_with`].
+    /// Like [`once`](Self::once), but waits only up to `timeout`. This is the blocking counterpart of
+    /// [`crate::Lock::once_with`].
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`crate::Lock::once`].
-    pub fn once_within(&self, slot: &Slot, timeout: Duration) -> Result<Option<Once>> {
+    /// Returns the same errors as [`crate::Lock::once_with`].
+    pub fn once_within(&self, slot: &Slot, timeout: Duration) -> Result<Once> {
         let once = self
             .lock
             .once_with(slot, Some(timeout), |left| self.lock.acquire_within(left.unwrap_or(timeout)));
-        self.locks.block_on(once)?.map(|once| Once::new(once, &self.locks)).transpose()
+        Once::new(self.locks.block_on(once)?, &self.locks)
     }
 
     /// Returns who completed the slot or a later one. See [`crate::Lock::completion`].
@@ -193,7 +205,7 @@ impl Lock {
     /// # Errors
     ///
     /// Returns the same errors as [`crate::Lock::copy_to`].
-    pub fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Option<Copied>> {
+    pub fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Copied> {
         self.locks.block_on(self.lock.copy_to(&target.locks, timeout))
     }
 

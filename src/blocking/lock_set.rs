@@ -8,6 +8,7 @@ use crate::{Result, recipes};
 
 /// Several locks that are acquired together. See [`Locks::lock_all`].
 #[derive(Clone, Debug)]
+#[must_use = "a set protects nothing until you acquire it"]
 pub struct LockSet {
     set: recipes::LockSet,
     locks: Locks,
@@ -48,30 +49,22 @@ impl LockSet {
         Ok(GuardSet(Held::new(self.locks.block_on(self.set.acquire())?, &self.locks)))
     }
 
-    /// Waits up to `timeout` for all locks. Returns `None` if one is still busy then. See
-    /// [`crate::recipes::LockSet::acquire_within`].
-    ///
-    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
+    /// Waits up to `timeout` for all locks. See [`crate::recipes::LockSet::acquire_within`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::LockSet::acquire_within`].
-    pub fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
-        let guards = self.locks.block_on(self.set.acquire_within(timeout))?;
-        Ok(guards.map(|guards| GuardSet(Held::new(guards, &self.locks))))
+    pub fn acquire_within(&self, timeout: Duration) -> Result<GuardSet> {
+        Ok(GuardSet(Held::new(self.locks.block_on(self.set.acquire_within(timeout))?, &self.locks)))
     }
 
-    /// Tries to acquire all locks without waiting. Returns `None` if one is busy. See
-    /// [`crate::recipes::LockSet::try_acquire`].
-    ///
-    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
+    /// Tries to acquire all locks without waiting. See [`crate::recipes::LockSet::try_acquire`].
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`crate::recipes::LockSet::try_acquire`].
-    pub fn try_acquire(&self) -> Result<Option<GuardSet>> {
-        let guards = self.locks.block_on(self.set.try_acquire())?;
-        Ok(guards.map(|guards| GuardSet(Held::new(guards, &self.locks))))
+    pub fn try_acquire(&self) -> Result<GuardSet> {
+        Ok(GuardSet(Held::new(self.locks.block_on(self.set.try_acquire())?, &self.locks)))
     }
 }
 

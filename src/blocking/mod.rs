@@ -35,7 +35,7 @@ pub use self::{
     lock::Lock,
     lock_set::{GuardSet, LockSet},
     locks::Locks,
-    scope::{LockScope, ScopedGuard},
+    scope::LockScope,
 };
 use crate::{Options, Result};
 

@@ -33,7 +33,7 @@ async fn check(redis: &Redis, postgres: &Postgres) -> Result<(), Box<dyn Error>>
     let (locks, rival) =
         (polylock::connect(&redis.url(None)).await?, polylock::connect(&redis.url(None)).await?);
     let earlier = locks.lock("accounts/7")?.acquire().await?;
-    assert!(rival.lock("accounts/7")?.try_acquire().await?.is_none());
+    assert!(rival.lock("accounts/7")?.try_acquire().await.unwrap_err().is_busy());
     let open = one.transaction().await?;
     fence(&earlier, &open).await?;
 

@@ -12,7 +12,7 @@ async fn memory_follows_paused_time() -> Result<()> {
     let guard = polylock::connect("memory:paused").await?.lock("a")?.acquire().await?;
     let (other, began) = (polylock::connect("memory:paused").await?.lock("a")?, Instant::now());
     sleep(MINUTE).await;
-    assert!(other.acquire_within(MINUTE).await?.is_none());
+    assert!(other.acquire_within(MINUTE).await.unwrap_err().is_busy());
     assert_eq!(began.elapsed().as_secs(), 120);
     assert!(Memory::named("paused").revoke(guard.name()));
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Revoked));

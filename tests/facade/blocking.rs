@@ -3,6 +3,7 @@
 use std::{thread, time::Duration};
 
 use lock_conformance::{Server, ServerAction, servers::Redis};
+use lock_core::__private::unless_busy;
 use polylock::{
     Ended, ErrorKind, Loss, Options,
     backend::memory::Memory,
@@ -40,8 +41,8 @@ fn a_holder_writes_records() {
     let guard = lock.acquire().unwrap();
     assert!(guard.ttl() > HOUR / 2);
     let first = guard.blocking_write_record("1").unwrap();
-    assert!(guard.blocking_replace_record(first, "2").unwrap().is_some());
-    assert!(guard.blocking_replace_record(first, "3").unwrap().is_none());
+    guard.blocking_replace_record(first, "2").unwrap();
+    assert_eq!(guard.blocking_replace_record(first, "3").unwrap_err().kind(), polylock::ErrorKind::Conflict);
     assert_eq!(lock.read_record().unwrap().unwrap().value, b"2");
     // The blocking guard still gives access to the async method.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -72,9 +73,9 @@ fn sets_and_scopes_are_free_when_their_last_guard_is_dropped() {
     let guards = locks.lock_all(["b", "a"]).unwrap().acquire().unwrap();
     assert_eq!(held(&locks), ["a", "b"]);
     let set = locks.lock_all(["b", "c"]).unwrap().with_ttl(HOUR).unwrap();
-    assert!(set.try_acquire().unwrap().is_none());
+    assert!(set.try_acquire().unwrap_err().is_busy());
     drop(guards);
-    assert!(set.try_acquire().unwrap().unwrap().guards()[1].ttl() > HOUR / 2);
+    assert!(set.try_acquire().unwrap().guards()[1].ttl() > HOUR / 2);
     assert!(held(&locks).is_empty());
 
     let scope = locks.scope();
@@ -102,7 +103,7 @@ fn a_leader_is_observed() {
 #[test]
 fn the_wait_for_a_job_can_be_limited() {
     let (lock, slot) = (open().lock("job").unwrap(), Slot::key("v1").unwrap());
-    let once = || lock.once_within(&slot, Duration::from_millis(1)).unwrap();
+    let once = || unless_busy(lock.once_within(&slot, Duration::from_millis(1))).unwrap();
     let Some(Once::Due(job)) = once() else { panic!("it is not due") };
     assert!(once().is_none());
     job.complete().unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use lock_core::__private::unless_busy;
 use polylock::{
     Error, ErrorKind, Locks, Options, Result,
     backend::{memory::Memory, parse_duration},
@@ -88,7 +89,7 @@ async fn pass(number: u32, length: Duration) -> Result<()> {
     };
     match number {
         0..=4 => {
-            let second = busy.acquire_within(Duration::from_secs(20)).await?;
+            let second = unless_busy(busy.acquire_within(Duration::from_secs(20)).await)?;
             assert!(second.is_none() || guard.remaining().is_zero(), "the lock has two holders");
             guard.release().await?;
         }

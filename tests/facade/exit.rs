@@ -88,7 +88,7 @@ fn a_program_that_ends_leaves_no_lock() {
             .unwrap();
         let has_run = !String::from_utf8_lossy(&output.stdout).contains("test result");
         assert!(output.status.success() && has_run, "{name}: {output:?}");
-        if blocking::connect(&url(None)).unwrap().lock("job").unwrap().try_acquire().unwrap().is_none() {
+        if blocking::connect(&url(None)).unwrap().lock("job").unwrap().try_acquire().unwrap_err().is_busy() {
             left.push(name);
         }
     }

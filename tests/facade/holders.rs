@@ -10,7 +10,7 @@ use std::{
 };
 
 use polylock::{
-    Ended, Locks, Loss, Name, Options, Result,
+    Locks, Loss, Name, Options, Result,
     backend::{BackgroundThread, memory::Memory},
     blocking::GuardExt,
     recipes::{Election, Once, Slot},
@@ -212,7 +212,7 @@ fn a_release_after_a_loss_does_not_wait_for_the_thread_that_logs_it() {
     logs.recv_timeout(TIMEOUT).expect("the loss is not logged");
     let program = thread::spawn(move || sender.send(runtime.block_on(guard.unwrap().release())).unwrap());
     let ended = released.recv_timeout(TIMEOUT).expect("the release waits for the log");
-    assert_eq!(ended.unwrap(), Ended::Lost(Loss::MaxHold));
+    assert_eq!(ended.unwrap_err().loss(), Some(Loss::MaxHold));
     drop(blocked);
     program.join().unwrap();
     assert_eq!(warnings("export"), 1);

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use lock_conformance::{Server, ServerAction, servers::Redis};
-use polylock::{ErrorKind, Locks, Result};
+use polylock::{ErrorKind, Locks, Result, recipes::LockScope};
 
 #[polylock::locked("orders/{id}", ttl = "10s", guard = order)]
 async fn charge(locks: &Locks, id: u64, amounts: Vec<u64>) -> Result<(u64, u64)> {
     assert_eq!(order.name().as_str(), format!("orders/{id}"));
     assert!(order.ttl() < Duration::from_secs(10));
-    assert!(locks.lock(order.name())?.try_acquire().await?.is_none());
+    assert!(locks.lock(order.name())?.try_acquire().await.unwrap_err().is_busy());
     if amounts.is_empty() {
         return Ok((0, 0));
     }
@@ -170,33 +170,67 @@ async fn the_attribute_adds_a_constant_to_the_size_of_the_future() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_function_that_calls_another_with_the_same_lock_causes_a_warning() {
+async fn a_function_that_calls_another_with_the_same_lock_fails() {
     #[polylock::locked("number")]
     async fn outer(locks: &Locks) -> Result<()> {
         make(locks).await
     }
 
-    let (log, _logging) = lock_conformance::logs::Log::start();
     let locks = polylock::connect("memory:").await.unwrap();
-    assert!(tokio::time::timeout(Duration::from_secs(300), outer(&locks)).await.is_err());
-    assert_eq!(log.text().matches("not reentrant").count(), 1, "{}", log.text());
+    assert_eq!(outer(&locks).await.unwrap_err().kind(), ErrorKind::Deadlock);
+}
+
+#[tokio::test(start_paused = true)]
+async fn functions_in_a_scope_call_each_other_and_take_their_options_from_expressions() {
+    struct Order {
+        item: u64,
+        patience: std::sync::Mutex<Duration>,
+    }
+
+    #[polylock::locked("items/{}", order.item, locks = scope, wait = *order.patience.lock().unwrap(), max_hold = "5s")]
+    async fn sell(scope: &LockScope, order: &Order) -> Result<Duration> {
+        reserve(scope, order.item).await
+    }
+
+    #[polylock::locked("{}/{id}", "items", locks = scope, ttl = Duration::from_secs(9), guard = item)]
+    async fn reserve(scope: &LockScope, id: u64) -> Result<Duration> {
+        Ok(item.remaining())
+    }
+
+    let locks = polylock::connect("memory:").await.unwrap();
+    let sale = |scope| async move {
+        sell(&scope, &Order { item: 7, patience: Duration::from_secs(2).into() }).await
+    };
+    assert_eq!(tokio::spawn(sale(locks.scope())).await.unwrap().unwrap(), Duration::from_secs(5));
+    let _other = locks.lock("items/7").unwrap().try_acquire().await.unwrap();
+    assert!(sale(locks.scope()).await.unwrap_err().is_busy());
 }
 
 #[tokio::test]
-async fn a_loss_that_only_the_release_finds_causes_a_warning() {
+async fn a_known_loss_is_an_error_even_if_the_result_is_not_send() {
+    #[polylock::locked("order", max_hold = "10ms")]
+    async fn block(locks: &Locks) -> Result<std::rc::Rc<u8>> {
+        std::thread::sleep(Duration::from_millis(20));
+        Ok(7.into())
+    }
+
+    let locks = polylock::connect("memory:").await.unwrap();
+    assert_eq!(block(&locks).await.unwrap_err().loss(), Some(polylock::Loss::MaxHold));
+}
+
+#[tokio::test]
+async fn a_loss_that_only_the_release_finds_is_an_error() {
     #[polylock::locked("order")]
     async fn lose(locks: &Locks, folder: &std::path::Path) -> Result<u8> {
         std::fs::remove_file(folder.join("order.lock")).unwrap();
         Ok(7)
     }
 
-    let (log, _logging) = lock_conformance::logs::Log::start();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().join("locks");
     let locks =
         polylock::connect(&format!("file://{}?ttl=1h&request_timeout=1h", folder.display())).await.unwrap();
-    assert_eq!(lose(&locks, &folder).await.unwrap(), 7);
-    assert_eq!(log.text().matches("lost the lock").count(), 1, "{}", log.text());
+    assert_eq!(lose(&locks, &folder).await.unwrap_err().kind(), ErrorKind::Lost);
 }
 
 /// Each wrapper around the body counts against the compiler's recursion limit when it proves that a future is `Send`.

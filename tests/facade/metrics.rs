@@ -15,7 +15,7 @@ fn names_are_grouped_and_only_real_losses_count() {
     let locks = locks.with_observer(move |event| drop(sender.send(event))).unwrap();
     let orders = locks.lock_any(["orders/1", "orders/2"]).unwrap();
     let _closed = [orders.acquire().unwrap(), orders.acquire().unwrap()];
-    assert!(orders.try_acquire().unwrap().is_none());
+    assert!(orders.try_acquire().unwrap_err().is_busy());
     let short = locks.with_max_hold(Duration::from_secs(1)).unwrap();
     short.lock("mail/1").unwrap().acquire().unwrap().blocking_ended().unwrap();
     let Once::Due(job) = locks.lock("report").unwrap().once(&Slot::key("v1").unwrap()).unwrap() else {

@@ -19,7 +19,7 @@ fn a_registered_scheme_is_opened_and_cannot_be_taken_by_another_driver() {
     register(&OWN).unwrap();
     let lock = |url| polylock::blocking::connect(url).unwrap().lock("n").unwrap();
     let _guard = lock("OWN://anywhere?ttl=1h").acquire().unwrap();
-    assert!(lock("memory:registered").try_acquire().unwrap().is_none());
+    assert!(lock("memory:registered").try_acquire().unwrap_err().is_busy());
     assert_eq!(driver_for("pigeon:").unwrap_err().to_string().matches("own:").count(), 1);
     assert!(drivers().iter().all(|driver| driver.name != "own"));
 

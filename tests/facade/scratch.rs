@@ -20,7 +20,7 @@ async fn leaves_no_trace(url: &str, contents: impl Fn() -> String + Send + Sync)
 
     let locks = polylock::connect_with(&scratch.url(), options).await.unwrap();
     for name in ["job", "..", "/", "{a}b", &"x".repeat(255)] {
-        let guard = locks.lock(name).unwrap().try_acquire().await.unwrap().expect("the lock is free");
+        let guard = locks.lock(name).unwrap().try_acquire().await.expect("the lock is free");
         guard.write_record("removed").await.unwrap();
         assert_eq!(application.names("").await.unwrap(), [held.name().clone()]);
         guard.release().await.unwrap();

@@ -68,10 +68,7 @@ impl Lock for Handle {
 
     async fn release(&mut self) -> Result {
         let guard = self.guard.take().ok_or_else(|| Failure::new("the lock is not held"))?;
-        match guard.release().await? {
-            polylock::Ended::Released => Ok(()),
-            other => Err(Failure::new(format!("the release returned {other:?}"))),
-        }
+        Ok(guard.release().await?)
     }
 }
 

@@ -108,6 +108,12 @@ async fn acquire(all: &Locks, names: &[String]) -> Result<Vec<Guard>> {
 }
 
 async fn release(guards: Vec<Guard>) -> Result {
-    let releases = stream::iter(guards).map(|guard| async { guard.release().await });
-    releases.buffer_unordered(AT_ONCE).map(|released| Ok(released.map(drop)?)).try_collect().await
+    let releases = stream::iter(guards).map(|guard| async {
+        match guard.release().await {
+            // Losses are part of the result, and have been counted.
+            Err(error) if error.loss().is_some() => Ok(()),
+            released => Ok(released?),
+        }
+    });
+    releases.buffer_unordered(AT_ONCE).try_collect().await
 }

@@ -1,6 +1,6 @@
 //! Acquiring any one of several locks with `lock_any`.
 
-use lock_core::{Name, guarantees::Promise};
+use lock_core::{__private::unless_busy, Name, guarantees::Promise};
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -63,7 +63,7 @@ async fn a_waiter_leaves_nothing_but_its_choice(test: Test) -> Outcome {
         (names(&test, 3), test.long_lease_client().await?, test.long_lease_client().await?);
     let (all, any) = (holder.locks.lock_any(&names)?, waiter.locks.lock_any(&names)?);
     let held = [all.acquire().await?, all.acquire().await?, all.acquire().await?];
-    expect!(all.try_acquire().await?.is_none());
+    expect!(unless_busy(all.try_acquire().await)?.is_none());
     let waiting = AbortOnDropHandle::new(tokio::spawn(async move { any.acquire().await }));
     until(&test, "the waiter waits for all", || waiter.locks.statistics().waiting == 3).await?;
     drop(held);

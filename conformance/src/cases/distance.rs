@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Ended, Locks, Name, Options, backend::Shares, guarantees::Promise};
+use lock_core::{Locks, Name, Options, backend::Shares, guarantees::Promise};
 
 use super::support::until;
 use crate::{
@@ -33,9 +33,9 @@ async fn the_defaults_work_on_another_continent(test: Test) -> Outcome {
     let distance = Distance::to(wire, Duration::from_millis(180))?;
     let backend = test.connect(&test.server().url(Some(distance.address()))).await?;
     let (far, name) = (Locks::with_options(backend, Options::default())?, test.name());
-    let guard = far.lock(name.as_str())?.try_acquire().await?.ok_or("a free lock is busy")?;
+    let guard = far.lock(name.as_str())?.try_acquire().await?;
     expect!(near.try_acquire(&name).await?.is_none());
-    expect_eq!(guard.release().await?, Ended::Released);
+    guard.release().await?;
     expect!(near.try_acquire(&name).await?.is_some());
     Ok(())
 }
@@ -55,7 +55,7 @@ async fn a_server_that_takes_most_of_the_timeout_for_each_answer_works(test: Tes
     let name = test.name();
     hold_once(&test, &client, &name).await?;
     let again = client.try_acquire(&name).await?.ok_or("a released lock is busy")?;
-    expect_eq!(again.release().await?, Ended::Released);
+    again.release().await?;
     Ok(())
 }
 
@@ -67,7 +67,7 @@ async fn hold_once(test: &Test, client: &Client, name: &Name) -> Outcome {
         held.write_record("slow").await?;
     }
     until(test, "a renewal", || client.locks.statistics().renewals > renewals || !held.is_held()).await?;
-    expect_eq!(held.release().await?, Ended::Released);
+    held.release().await?;
     Ok(())
 }
 

@@ -198,16 +198,16 @@ async fn a_copied_job_repeats_no_run(test: Test) -> Outcome {
         expect!(run(&first, slot).await?);
     }
 
-    let there = first.copy_to(&client.locks, test.long()).await?.ok_or("a lock is busy")?;
+    let there = first.copy_to(&client.locks, test.long()).await?;
     expect!(there.target_token > there.source_token || !raises_tokens(&test), "{there:?}");
     expect!(client.locks.jobs().await?.contains(&name));
     for (number, slot) in slots.iter().enumerate() {
         expect_eq!(run(&client.lock(&name), slot).await?, number >= 2, "{slot:?}");
     }
-    let again = first.copy_to(&client.locks, test.long()).await?.ok_or("a lock is busy")?;
+    let again = first.copy_to(&client.locks, test.long()).await?;
     expect_eq!(again.records, 0);
 
-    let back = client.lock(&name).copy_to(&last, test.long()).await?.ok_or("a lock is busy")?;
+    let back = client.lock(&name).copy_to(&last, test.long()).await?;
     expect!(back.target_token > back.source_token, "{back:?}");
     for slot in &slots {
         expect!(!run(&last.lock(&name)?, slot).await?, "{slot:?}");
@@ -225,7 +225,7 @@ async fn a_copier_misses_no_run_that_follows_its_scan(test: Test) -> Outcome {
     let copier = client.locks.copier(&names).await?;
     expect!(run(&client.lock(&names[1]), &after).await?);
     for (name, is_due_after) in names.iter().zip([true, false]) {
-        copier.copy(name, &target, test.long()).await?.ok_or("a lock is busy")?;
+        copier.copy(name, &target, test.long()).await?;
         expect!(!run(&target.lock(name)?, &before).await?);
         expect_eq!(run(&target.lock(name)?, &after).await?, is_due_after);
     }

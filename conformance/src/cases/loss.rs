@@ -311,7 +311,7 @@ async fn a_deleted_lock_is_noticed_and_not_made_again(test: Test) -> Outcome {
     expect_eq!(loss, Ended::Lost(Loss::Revoked));
     expect!(!held.is_held() && held.cancellation().is_cancelled());
     other.held(&test.claim(&name)).await?;
-    expect_match!(held.release().await?, Ended::Lost(Loss::Revoked));
+    expect_eq!(held.release().await.map_err(|error| error.loss()), Err(Some(Loss::Revoked)));
     Ok(())
 }
 

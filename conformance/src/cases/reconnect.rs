@@ -4,6 +4,7 @@
 use std::{future::Future, time::Duration};
 
 use lock_core::{
+    __private::unless_busy,
     Ended, Loss,
     backend::Moment,
     guarantees::{Fault, Promise},
@@ -92,7 +93,7 @@ async fn every_step_ends_in_time(test: &Test, outage: Outage) -> Outcome {
     let asked = next_request(&client);
     let waiting = tokio::spawn({
         let (lock, time_limit) = (client.lock(&waited), test.ttls(2.0));
-        async move { timed(lock.acquire_within(time_limit)).await }
+        async move { timed(async { unless_busy(lock.acquire_within(time_limit).await) }).await }
     });
     asked.await;
     let released_guard = client.acquire(&released).await?;
@@ -306,7 +307,7 @@ async fn attempts_are_few_while_nothing_can_be_reached(test: Test) -> Outcome {
         let mut waiting = JoinSet::new();
         for _ in 0..5 {
             let (lock, time_limit) = (client.lock(&test.name()), test.ttls(4.0));
-            waiting.spawn(async move { lock.acquire_within(time_limit).await });
+            waiting.spawn(async move { unless_busy(lock.acquire_within(time_limit).await) });
         }
         while let Some(waited) = waiting.join_next().await {
             expect!(waited?.is_err());

@@ -1,7 +1,7 @@
 //! Records: small values beside a lock that only its holder replaces.
 
 use lock_core::{
-    FencingToken, Name,
+    ErrorKind, FencingToken, Name,
     backend::{Claim, RecordWrite, Written},
     guarantees::{Fault, Promise},
     recipes::Election,
@@ -284,7 +284,10 @@ async fn a_guard_writes_its_record_although_the_link_fails(test: Test) -> Outcom
         client.link.heal();
     });
     let second = second?;
-    expect_eq!(held.replace_record(first, "third").await?, None);
+    expect_eq!(
+        held.replace_record(first, "third").await.map_err(|error| error.kind()),
+        Err(ErrorKind::Conflict)
+    );
     let record = reader.lock(held.name()).read_record().await?.ok_or("there is no record")?;
     expect_eq!((&*record.value, record.version), (&b"second"[..], second));
     expect!(second > first);

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use lock_core::{Name, backend::Moment};
+use lock_core::{__private::unless_busy, Name, backend::Moment};
 use tokio::{task::JoinSet, time::timeout};
 
 use super::support::until;
@@ -64,7 +64,7 @@ async fn a_burst_of_acquires_costs_no_lock(test: Test) -> Outcome {
     for _ in 0..tasks {
         let lock = client.lock(&test.name());
         burst.spawn(async move {
-            let guard = lock.acquire_within(limit).await?.ok_or("busy, although nobody else wants it")?;
+            let guard = lock.acquire_within(limit).await?;
             Ok::<_, Failure>(guard.release().await?)
         });
     }
@@ -129,7 +129,7 @@ async fn an_outage_shorter_than_the_lease_costs_no_lock(test: Test) -> Outcome {
 /// Returns `true` if the task asked after the outage and got its lock.
 async fn served_after(client: &Client, name: &Name, over: &AtomicBool) -> bool {
     let over = over.load(SeqCst);
-    matches!(client.lock(name).try_acquire().await, Ok(Some(_))) && over
+    client.lock(name).try_acquire().await.is_ok() && over
 }
 
 /// Once the client knows that it has no connection, it sends no claims, so it has no claims to release afterwards.
@@ -139,7 +139,8 @@ async fn tries_during_an_outage_need_no_release(test: Test) -> Outcome {
     client.link.down();
     for _ in 0..4 {
         let locks = (0..TRIES).map(|_| client.lock(&test.name()));
-        let tries: JoinSet<_> = locks.map(|lock| async move { lock.try_acquire().await }).collect();
+        let tries: JoinSet<_> =
+            locks.map(|lock| async move { unless_busy(lock.try_acquire().await) }).collect();
         let answers = tries.join_all().await;
         expect!(answers.iter().all(Result::is_err), "{answers:?}, without a connection");
     }

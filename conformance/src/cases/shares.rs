@@ -10,6 +10,7 @@ use std::{
 };
 
 use lock_core::{
+    __private::unless_busy,
     ErrorKind, Lock, Name,
     backend::{Claim, Release, Renewal, Shares},
     guarantees::Promise,
@@ -115,8 +116,8 @@ async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_
     let reader = client.lock(&name).shared();
     let _first = reader.acquire().await?;
     let _writer = client.waiting(&name).await;
-    let second = test.within(10.0, "the second reader's answer", reader.try_acquire()).await??;
-    assert!(second.is_none(), "a reader has overtaken a waiting writer");
+    let second = test.within(10.0, "the second reader's answer", reader.try_acquire()).await?;
+    assert!(unless_busy(second)?.is_none(), "a reader has overtaken a waiting writer");
     Ok(())
 }
 
@@ -244,7 +245,7 @@ async fn a_semaphore_lets_as_many_work_as_it_has_permits(test: Test) -> Outcome 
     for _ in 0..PERMITS {
         all.push(test.within(10.0, "a free permit", semaphore.acquire()).await??);
     }
-    expect!(semaphore.try_acquire().await?.is_none());
+    expect!(unless_busy(semaphore.try_acquire().await)?.is_none());
     Ok(())
 }
 
@@ -256,19 +257,19 @@ async fn tasks_of_one_client_share_a_lock(test: Test) -> Outcome {
     let mut readers = JoinSet::new();
     for _ in 0..8 {
         let reader = reader.clone();
-        readers.spawn(async move { reader.try_acquire().await });
+        readers.spawn(async move { unless_busy(reader.try_acquire().await) });
     }
     let mut guards = Vec::new();
     while let Some(guard) = readers.join_next().await {
         guards.push(guard??.ok_or("a reader found the lock busy")?);
     }
-    expect!(lock.try_acquire().await?.is_none());
+    expect!(unless_busy(lock.try_acquire().await)?.is_none());
     let error = guards[0].write_record("x").await.map_err(|error| error.kind());
     expect_eq!(error, Err(ErrorKind::InvalidInput));
     expect!(guards.iter().all(lock_core::Guard::is_held));
     guards.clear();
     let writer = test.within(10.0, "the lock, after all readers have left", lock.acquire()).await??;
-    expect!(reader.try_acquire().await?.is_none());
+    expect!(unless_busy(reader.try_acquire().await)?.is_none());
     writer.release().await?;
     Ok(())
 }
@@ -279,7 +280,10 @@ async fn a_backend_without_shared_locks_says_so(test: Test) -> Outcome {
     let refused = |answer: lock_core::Result<_>| answer.map(drop).map_err(|error| error.kind());
     expect_eq!(refused(client.lock(&name).shared().acquire().await), Err(ErrorKind::Unsupported));
     let semaphore = client.locks.semaphore(name.as_str(), 2)?;
-    expect_eq!(semaphore.try_acquire().await.map(drop).map_err(|e| e.kind()), Err(ErrorKind::Unsupported));
+    expect_eq!(
+        unless_busy(semaphore.try_acquire().await).map(drop).map_err(|e| e.kind()),
+        Err(ErrorKind::Unsupported)
+    );
     client.acquire(&name).await?.release().await?;
     Ok(())
 }

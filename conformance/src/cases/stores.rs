@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use lock_core::{Ended, Locks, Name};
+use lock_core::{Locks, Name};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -79,9 +79,9 @@ async fn two_stores_share_no_lock(test: Test) -> Outcome {
     let elsewhere = tokio::task::block_in_place(|| test.fixture().serve())?;
     let backend = test.connect(&elsewhere.url(None)).await?;
     let locks = Locks::with_options(backend, test.options().with_ttl(test.long()))?;
-    let beside = locks.lock(name.as_str())?.try_acquire().await?.ok_or("two stores share a lock")?;
+    let beside = locks.lock(name.as_str())?.try_acquire().await?;
     expect!(held.check_held() && beside.is_held());
-    expect_eq!(beside.release().await?, Ended::Released);
+    beside.release().await?;
     expect!(there.try_acquire(&name).await?.is_none(), "a release in one store freed the lock in another");
     held.release().await?;
     Ok(())

@@ -66,7 +66,7 @@ async fn execute(locks: &Locks, guard: &mut Option<Guard>, order: Instruction) -
         Instruction::Release => {
             let guard = guard.take().ok_or("there is no guard to release")?;
             let called = Moment::now().since_start();
-            let was_held = matches!(guard.release().await?, Ended::Released);
+            let was_held = crate::held::ended(guard.release().await)? == Ended::Released;
             Ok(Answer::Released { called, was_held })
         }
         Instruction::Increment { name, file, times } => {

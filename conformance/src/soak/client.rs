@@ -1,7 +1,9 @@
 use std::{sync::Arc, time::Duration};
 
 use fastrand::Rng;
-use lock_core::{Ended, Error, ErrorKind, Guard, Lock, Locks, Loss, Name, Result, backend::Shares};
+use lock_core::{
+    __private::unless_busy, Error, ErrorKind, Guard, Lock, Locks, Loss, Name, Result, backend::Shares,
+};
 use tokio::{
     task::JoinSet,
     time::{sleep, timeout},
@@ -121,8 +123,8 @@ impl Client {
             let entry = self.event_writer.attempt();
             let time_limit = self.work.ttl.mul_f64(rng.f64() / 4.0);
             let asked = match rng.u8(0..8) {
-                0 => lock.try_acquire().await,
-                1 => lock.acquire_within(time_limit).await,
+                0 => unless_busy(lock.try_acquire().await),
+                1 => unless_busy(lock.acquire_within(time_limit).await),
                 // Cancel the acquire by dropping its future.
                 2 => timeout(time_limit / 10, lock.acquire()).await.map_or(Ok(None), |asked| asked.map(Some)),
                 _ => {
@@ -174,7 +176,7 @@ impl Client {
     async fn try_until_served(self: Arc<Self>, name: String) {
         while !self.finish.is_cancelled() {
             let entry = self.event_writer.attempt();
-            let asked = self.lock(&name).try_acquire().await;
+            let asked = unless_busy(self.lock(&name).try_acquire().await);
             if asked.as_ref().is_err_and(Error::is_transient) {
                 sleep(RETRY_AFTER).await;
                 continue;
@@ -242,7 +244,8 @@ impl Client {
             0 => drop(guard),
             1 => drop(timeout(Duration::from_micros(fastrand::u64(0..2000)), guard.release()).await),
             _ => {
-                if let Ok(Ended::Lost(loss @ Loss::Revoked)) = guard.release().await {
+                if let Some(loss @ Loss::Revoked) = guard.release().await.err().and_then(|error| error.loss())
+                {
                     entry.write(Event::Missed { name: name.into(), why: loss.to_string(), at });
                 }
             }

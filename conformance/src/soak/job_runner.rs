@@ -16,6 +16,7 @@ use super::{
     event_writer::Entry,
     job::{CRON, Job, Kind, since_1970, wall_time},
 };
+use crate::held::ended;
 
 /// How often the work of a job is polled.
 const STEP: Duration = Duration::from_millis(20);
@@ -86,8 +87,8 @@ impl Client {
                 match due.run(self.work_on(entry, run, rng.fork())).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) if rng.bool() => return Ok(false),
-                    Ok(Err(_)) => return due.fail(Outcome::Failed(None)).await.map(|_| false),
-                    Err(_) => return due.fail(Outcome::Lost).await.map(|_| false),
+                    Ok(Err(_)) => return ended(due.fail(Outcome::Failed(None)).await).map(|_| false),
+                    Err(_) => return ended(due.fail(Outcome::Lost).await).map(|_| false),
                 }
                 // Take the time before the request. If `complete` succeeds, this client has held the lock since `at`,
                 // so no other run can have started in between.

@@ -205,7 +205,10 @@ impl fmt::Display for Failure {
 impl From<polylock::Error> for Failure {
     fn from(error: polylock::Error) -> Self {
         let code = match error.kind() {
-            ErrorKind::InvalidInput | ErrorKind::NotGuaranteed | ErrorKind::Unsupported => USAGE,
+            ErrorKind::Deadlock
+            | ErrorKind::InvalidInput
+            | ErrorKind::NotGuaranteed
+            | ErrorKind::Unsupported => USAGE,
             ErrorKind::Unavailable
             | ErrorKind::Timeout
             | ErrorKind::Denied

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use lock_core::__private::unless_busy;
 use polylock::{
     Guard, Lock,
     recipes::{AnyLock, Once, Skip},
@@ -44,7 +45,7 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
     let (lock, began) = (plan.target.lock(&plan.name, &server.locks)?, SystemTime::now());
     let wait = |timeout| wait_for_lock(plan, server, &lock, timeout);
     let Some(slot) = plan.trigger.slot() else {
-        return Ok(wait(plan.wait.timeout()).await?.map_or_else(busy, held));
+        return Ok(unless_busy(wait(plan.wait.timeout()).await)?.map_or_else(busy, held));
     };
     // Also show the spinner while the job's record is being read, because a slow server can delay that step too.
     let is_read = CancellationToken::new();
@@ -53,7 +54,7 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
         wait(timeout)
     });
     let once = tokio::select! {
-        once = once => once?,
+        once = once => unless_busy(once)?,
         Some(never) = is_read.run_until_cancelled(show_waiting(&lock)) => match never {},
     };
     match once {
@@ -62,24 +63,24 @@ pub(super) async fn acquire(plan: &Plan, server: &Server) -> Result<Acquired, Fa
     }
 }
 
-/// Waits for the lock as long as the plan allows. Returns `None` if the lock stays busy.
+/// Waits for the lock as long as the plan allows.
 async fn wait_for_lock(
     plan: &Plan,
     server: &Server,
     lock: &Lock,
     timeout: Option<Duration>,
-) -> Result<Option<Guard>, Failure> {
+) -> polylock::Result<Guard> {
     let acquired = async {
-        Ok(match timeout {
-            _ if plan.wait == Wait::TryOnce => lock.try_acquire().await?,
+        match timeout {
+            _ if plan.wait == Wait::TryOnce => lock.try_acquire().await,
             // Try only once if an outer `polylock run` holds the lock, because it keeps the lock until this run ends.
             // Even a reader could wait for ever, behind a writer.
             _ if ancestors::hold(lock, server).await => {
-                Some(lock.try_acquire().await?.ok_or_else(|| ancestors::deadlock(lock))?)
+                unless_busy(lock.try_acquire().await)?.ok_or_else(|| ancestors::deadlock(lock))
             }
-            Some(timeout) => lock.acquire_within(timeout).await?,
-            None => Some(lock.acquire().await?),
-        })
+            Some(timeout) => lock.acquire_within(timeout).await,
+            None => lock.acquire().await,
+        }
     };
     tokio::select! {
         acquired = acquired => acquired,
@@ -91,16 +92,17 @@ async fn wait_for_lock(
 async fn wait_for_any(plan: &Plan, server: &Server, any: &AnyLock) -> Result<Option<Guard>, Failure> {
     let name = &plan.name;
     let acquired = async {
-        Ok(match plan.wait {
-            Wait::TryOnce => any.try_acquire().await?,
+        let acquired = match plan.wait {
+            Wait::TryOnce => any.try_acquire().await,
             _ if ancestors::hold_all(any, server).await => {
                 return Err(Failure::usage(format!(
                     "the runs that started this command hold all choices of {name:?}, so it would wait for ever"
                 )));
             }
-            Wait::Within(timeout) => any.acquire_within(timeout).await?,
-            Wait::Unlimited => Some(any.acquire().await?),
-        })
+            Wait::Within(timeout) => any.acquire_within(timeout).await,
+            Wait::Unlimited => any.acquire().await,
+        };
+        Ok(unless_busy(acquired)?)
     };
     let line = || format!("waiting for one of the {} choices of {name:?}", any.choices().len());
     spinner::during(acquired, line).await

@@ -4,9 +4,9 @@
 
 use std::env;
 
-use polylock::{FencingToken, Guard, Lock, recipes::AnyLock};
+use polylock::{Error, ErrorKind, FencingToken, Guard, Lock, recipes::AnyLock};
 
-use crate::{connect::server::Server, output::exit::Failure};
+use crate::connect::server::Server;
 
 /// The variable with one line per ancestor. Its tab-separated fields are the holder's label and token, the server, and
 /// the lock's name.
@@ -48,11 +48,12 @@ pub(super) async fn hold_all(any: &AnyLock, server: &Server) -> bool {
 }
 
 /// Returns the error for a lock that is busy because an ancestor holds it.
-pub(super) fn deadlock(lock: &Lock) -> Failure {
-    Failure::usage(format!(
+pub(super) fn deadlock(lock: &Lock) -> Error {
+    let text = format!(
         "this runs inside another `polylock run {}`, which holds the lock; a second one would wait for ever",
         lock.name()
-    ))
+    );
+    Error::new(ErrorKind::Deadlock, text)
 }
 
 fn holder_id(label: &str, token: FencingToken) -> String {

@@ -178,14 +178,13 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
         End::TimedOut => timed_out(plan),
         End::Exit(exit) | End::Interrupted(exit, _) => exit,
     };
-    match released {
-        Ok(Ended::Released) => tracing::info!(%name, code = exit.code(), "released the lock"),
+    match released.map_err(|error| error.loss().map(Ended::Lost).ok_or(error)) {
+        Ok(()) => tracing::info!(%name, code = exit.code(), "released the lock"),
         // COMMAND may have overlapped with another holder, so report the loss instead of a success. If COMMAND failed,
         // keep its exit code, which already signals a problem.
-        Ok(ended @ Ended::Lost(_)) if exit == Exit::Code(0) => return Err(lost(name, ended)),
-        Ok(ended @ Ended::Lost(_)) => drop(lost(name, ended).report()),
-        Ok(other) => tracing::warn!(?other, "the release ended in an unknown way"),
-        Err(error) => return Ok((exit, Some(error))),
+        Err(Ok(ended)) if exit == Exit::Code(0) => return Err(lost(name, ended)),
+        Err(Ok(ended)) => drop(lost(name, ended).report()),
+        Err(Err(error)) => return Ok((exit, Some(error))),
     }
     Ok((exit, None))
 }

@@ -70,7 +70,7 @@ pub(crate) async fn until_stopped(
 ) -> Result<(), Failure> {
     let lock = plan.target.lock(&plan.name, &server.locks)?;
     if ancestors::hold(&lock, server).await {
-        return Err(ancestors::deadlock(&lock));
+        return Err(ancestors::deadlock(&lock).into());
     }
     let mut ticker = lock.ticker(schedule);
     if let Some(delay) = control.retry_after_refusal {

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, convert::identity, path::PathBuf, time::Duration};
 
 use lock_core::__private::location_hash;
+use lock_core::__private::unless_busy;
 use polylock::{ErrorKind, FencingToken, Locks, Name, Options, recipes::Copied};
 
 use crate::{
@@ -76,7 +77,7 @@ async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Fai
                 code = Failure::from(error).report();
                 continue;
             }
-            copied => copied?,
+            copied => unless_busy(copied)?,
         };
         let Some(Copied { records, source_token, target_token, .. }) = copied else {
             exit::complain(&format!(

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lock_core::__private::unless_busy;
 use polylock::{Guard, Lock};
 
 use crate::output::{
@@ -12,7 +13,7 @@ use crate::output::{
 
 /// Acquires the job's lock, which waits for a run in progress and keeps new runs from starting.
 pub(super) async fn between_runs(lock: &Lock, wait: Duration) -> Result<Guard, Failure> {
-    lock.acquire_within(wait).await?.ok_or_else(|| {
+    unless_busy(lock.acquire_within(wait).await)?.ok_or_else(|| {
         let name = lock.name().as_str();
         Failure::new(
             exit::TIMED_OUT,

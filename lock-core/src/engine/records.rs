@@ -54,7 +54,11 @@ impl LockState {
 
     /// Retries a request until the server answers or refuses it, the lock ends, or one lease has passed. The time limit
     /// is needed because a server with a full disk may keep renewing the lock without ever accepting a write.
-    async fn ask_while_held<T, F>(&self, doing: &str, request: impl Fn() -> F + Send + Sync) -> Result<T>
+    async fn ask_while_held<T, F>(
+        &self,
+        doing: &'static str,
+        request: impl Fn() -> F + Send + Sync,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>> + Send,
     {

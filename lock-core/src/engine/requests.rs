@@ -137,7 +137,7 @@ impl Requests {
     /// Sends an optional request, such as `status`, with the request timeout.
     pub(crate) fn ask<T>(
         &self,
-        doing: &str,
+        doing: &'static str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
@@ -148,7 +148,7 @@ impl Requests {
     pub(crate) fn ask_as_holder<T>(
         &self,
         doubled_until: Option<Moment>,
-        doing: &str,
+        doing: &'static str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> impl Future<Output = Result<T>> {
@@ -159,7 +159,7 @@ impl Requests {
     async fn within<T>(
         &self,
         timeout: Timeout,
-        doing: &str,
+        doing: &'static str,
         name: &Name,
         request: impl Future<Output = Result<T>> + Send,
     ) -> Result<T> {

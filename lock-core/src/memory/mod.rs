@@ -66,7 +66,7 @@ static NAMED: Mutex<Option<HashMap<String, Weak<Mutex<Store>>>>> = Mutex::new(No
 /// let store = Memory::new();
 /// let [first, second] = [Locks::new(store.clone())?, Locks::new(store.clone())?];
 /// let guard = first.lock("orders/42")?.acquire().await?;
-/// assert!(second.lock("orders/42")?.try_acquire().await?.is_none());
+/// assert!(second.lock("orders/42")?.try_acquire().await.unwrap_err().is_busy());
 ///
 /// // Takes the lock away, so that a test can see what the program does then.
 /// store.revoke(guard.name());

@@ -1,10 +1,11 @@
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
-use tracing::debug;
+use futures_util::FutureExt;
+use tracing::{debug, error, info};
 
-use super::kept_record::KeptRecord;
+use super::{kept_record::KeptRecord, panics::catch_panic};
 use crate::{
-    Ended, FencingToken, Guard, Lock, Result,
+    Error, ErrorKind, FencingToken, Guard, Lock, Result,
     backend::{Mutex, RecordNotification},
     state::Record,
 };
@@ -12,11 +13,16 @@ use crate::{
 /// The key of the record that stores the leader's address.
 const RECORD: &str = "leader";
 
+/// The pause between two campaigns of [`Election::run`], in which another process can take over.
+const BETWEEN_CAMPAIGNS: Duration = Duration::from_secs(1);
+
 /// An election that chooses one leader among many processes and publishes the leader's address.
 ///
 /// The leader is the process that holds the lock. It publishes a string, usually its address, in a record. The leader
 /// checks the record once per ttl and restores it if the server has lost it. The leader also rewrites the record once a
 /// day, so that the record does not expire.
+///
+/// A service should call [`run`](Self::run), which survives outages and losses. This example leads for a single term:
 ///
 /// ```
 /// # use lock_core as polylock;
@@ -26,13 +32,7 @@ const RECORD: &str = "leader";
 ///
 /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
 /// let election = Election::new(locks.lock("scheduler")?);
-/// let leadership = loop {
-///     // This waits until this process leads, but fails if the server is down for a whole lease.
-///     match election.campaign("http://10.0.0.7:8080").await {
-///         Err(error) if error.is_transient() => tokio::time::sleep(std::time::Duration::from_secs(1)).await,
-///         result => break result?,
-///     }
-/// };
+/// let leadership = election.campaign("http://10.0.0.7:8080").await?;
 /// leadership.run(async { /* only the leader does this */ }).await?; // stopped if the leadership is lost
 ///
 /// let leader = election.leader().await?.expect("this process leads");
@@ -63,12 +63,96 @@ impl Election {
         Self { lock }
     }
 
+    /// Runs `work` whenever this process is the leader, until `stop` resolves.
+    ///
+    /// The work usually runs for ever. It is dropped when the leadership is lost or `stop` resolves. If it is lost, or
+    /// if the work returns or panics, this method resigns, waits a second and campaigns again. Each term gets its own
+    /// clone of the closure.
+    ///
+    /// Give each step of the work a timeout. If the work hangs, its lock is still renewed, and nobody can take over.
+    ///
+    /// ```
+    /// # use lock_core as polylock;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> lock_core::Result<()> {
+    /// # let locks = lock_core::Locks::new(lock_core::memory::Memory::new())?;
+    /// # let shutdown = tokio::time::sleep(std::time::Duration::from_millis(10));
+    /// let election = polylock::recipes::Election::new(locks.lock("scheduler")?);
+    /// election.run("http://10.0.0.7:8080", shutdown, async |leader| schedule(leader.fencing_token()).await).await?;
+    /// # Ok(())
+    /// # }
+    /// # async fn schedule(_: lock_core::FencingToken) -> std::io::Result<()> { std::future::pending().await }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the locks are closed, or if the server refuses this process before its first term, for
+    /// example because of a wrong password. Other errors, including the errors and panics of the work, are logged with
+    /// `tracing`. The election waits out an outage of any length.
+    ///
+    /// If the locks are closed and `stop` has resolved too, this method returns `Ok`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future drops the work, and resigns in the background.
+    #[allow(clippy::future_not_send, reason = "the future is `Send` if `stop` and the work are")]
+    pub async fn run<E: fmt::Display>(
+        &self,
+        address: &str,
+        stop: impl Future<Output = impl Sized>,
+        work: impl AsyncFnOnce(&Leadership) -> Result<(), E> + Clone,
+    ) -> Result<()> {
+        let (engine, name) = (Arc::clone(&self.lock.engine), self.lock.name());
+        let mut stop = Box::pin(stop.map(drop));
+        let (mut has_led, mut pause) = (false, None);
+        loop {
+            let campaign = engine.until_closed(Box::pin(self.campaign_after(pause, address)));
+            let campaigned = tokio::select! {
+                biased;
+                () = &mut stop => return Ok(()),
+                campaigned = campaign => campaigned,
+            };
+            pause = Some(BETWEEN_CAMPAIGNS);
+            let leadership = match campaigned {
+                Ok(leadership) => leadership,
+                Err(error) if ends_the_election(&error, has_led) => return Err(error),
+                Err(error) => {
+                    error!(%error, "could not campaign; trying again");
+                    continue;
+                }
+            };
+            has_led = true;
+            info!(%name, "this process is the leader");
+            let work = work.clone();
+            let term = Box::pin(async { work(&leadership).await.map_err(|error| error.to_string()) });
+            let ended = tokio::select! {
+                biased;
+                () = &mut stop => None,
+                ended = catch_panic(leadership.run_enclosed(term)) => Some(ended),
+            };
+            if let Some(Ok(Ok(Err(error))) | Err(error)) = &ended {
+                error!(%name, error, "the leader's work has failed");
+            }
+            leadership.guard.release_or_warn().await;
+            if ended.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn campaign_after(&self, pause: Option<Duration>, address: &str) -> Result<Leadership> {
+        if let Some(pause) = pause {
+            self.lock.engine.requests.sleep(pause).await;
+        }
+        self.campaign(address).await
+    }
+
     /// Waits until this process is the leader, and publishes its address.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`Lock::acquire`] and [`Guard::write_record`]. In particular, an outage that lasts
-    /// for a whole lease is an error, so a service should log the error, pause, and campaign again.
+    /// for a whole lease is an error.
     ///
     /// # Cancel safety
     ///
@@ -83,15 +167,16 @@ impl Election {
     /// # Errors
     ///
     /// Returns the same errors as [`Guard::write_record`], and
-    /// [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) for the guard of another lock.
+    /// [`ErrorKind::InvalidInput`] for the guard of another lock.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the lock is released in the background.
     pub async fn lead(&self, guard: Guard, address: &str) -> Result<Leadership> {
         if guard.name() != self.lock.name() {
-            return Err(crate::Error::invalid_input("the guard belongs to another lock")
-                .during("leading", self.lock.name()));
+            return Err(
+                Error::invalid_input("the guard belongs to another lock").during("leading", self.lock.name())
+            );
         }
         let leadership = Leadership { guard, address: Arc::default() };
         leadership.proclaim(address).await?;
@@ -143,7 +228,7 @@ impl Observer {
     ///
     /// # Errors
     ///
-    /// Returns the permanent errors of [`Lock::read_record`], and [`ErrorKind::Closed`](crate::ErrorKind::Closed) once
+    /// Returns the permanent errors of [`Lock::read_record`], and [`ErrorKind::Closed`] once
     /// `close` has finished. If the server does not answer, this method keeps retrying.
     ///
     /// # Cancel safety
@@ -223,7 +308,7 @@ impl Leadership {
     /// # Cancel safety
     ///
     /// Cancellation has the same effect as for [`Guard::release`].
-    pub async fn resign(self) -> Result<Ended> {
+    pub async fn resign(self) -> Result<()> {
         self.guard.release().await
     }
 }
@@ -233,6 +318,15 @@ impl Deref for Leadership {
 
     fn deref(&self) -> &Guard {
         &self.guard
+    }
+}
+
+/// Returns `true` if [`Election::run`] must give up after a campaign has failed with this error.
+fn ends_the_election(error: &Error, has_led: bool) -> bool {
+    match error.kind() {
+        ErrorKind::Closed | ErrorKind::NoRuntime => true,
+        ErrorKind::Lost => false,
+        _ => !has_led && !error.is_worth_retrying(),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{Ended, Error, Guard, Lock, Locks, Loss, Result, backend::Moment, con
 
 /// Several locks that are acquired together. See [`Locks::lock_all`].
 #[derive(Clone, Debug)]
+#[must_use = "a set protects nothing until you acquire it"]
 pub struct LockSet {
     /// The locks, sorted by name. There is always at least one.
     locks: Vec<Lock>,
@@ -74,72 +75,67 @@ impl LockSet {
     ///
     /// If the future is dropped, the locks that it has acquired are released in the background.
     pub async fn acquire(&self) -> Result<GuardSet> {
-        loop {
-            if let Some(guards) = self.acquire_until(None).await? {
-                return Ok(guards);
-            }
-        }
+        self.acquire_until(None).await
     }
 
-    /// Waits up to `timeout` for all locks. Returns `None` if one of them is still busy then, or has been lost again.
-    ///
-    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
+    /// Waits up to `timeout` for all locks.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Lock::acquire_within`].
+    /// Returns the same errors as [`Lock::acquire_within`]. The error [is busy](Error::is_busy) if one of the locks is
+    /// still held at the timeout, or has been lost again.
     ///
     /// # Cancel safety
     ///
     /// Cancellation has the same effect as for [`acquire`](Self::acquire).
-    pub async fn acquire_within(&self, timeout: Duration) -> Result<Option<GuardSet>> {
+    pub async fn acquire_within(&self, timeout: Duration) -> Result<GuardSet> {
         self.acquire_until(Some(self.locks[0].now() + timeout)).await
     }
 
-    /// Tries to acquire all locks without waiting. If one of them is busy, or is lost before the last one is acquired,
-    /// this releases the others and returns `None`.
-    ///
-    /// Check for `None`, and keep the set while you work. The compiler warns of neither mistake.
+    /// Tries to acquire all locks without waiting.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Lock::try_acquire`].
+    /// Returns the same errors as [`Lock::try_acquire`]. The error [is busy](Error::is_busy) if one of the locks is
+    /// held, or is lost before the last one is acquired. The others are released.
     ///
     /// # Cancel safety
     ///
     /// Cancellation has the same effect as for [`acquire`](Self::acquire).
-    pub async fn try_acquire(&self) -> Result<Option<GuardSet>> {
-        let mut guards = Vec::new();
-        for lock in &self.locks {
-            let Some(guard) = lock.try_acquire().await? else { break };
-            guards.push(guard);
-        }
-        if guards.len() == self.locks.len() && guards.iter().all(Guard::is_held) {
-            return Ok(Some(GuardSet { guards }));
-        }
+    pub async fn try_acquire(&self) -> Result<GuardSet> {
+        let mut set = GuardSet { guards: Vec::new() };
+        let mut locks = self.locks.iter();
+        let busy = loop {
+            let Some(lock) = locks.next() else {
+                if set.is_held() {
+                    return Ok(set);
+                }
+                break Error::busy();
+            };
+            match lock.try_acquire().await {
+                Err(busy) if busy.is_busy() => break busy,
+                guard => set.guards.push(guard?),
+            }
+        };
         // Wait for each release, because a background release could make the caller's next attempt find these locks
         // busy.
-        GuardSet { guards }.release_or_warn().await;
-        Ok(None)
+        set.release_or_warn().await;
+        Err(busy)
     }
 
-    async fn acquire_until(&self, deadline: Option<Moment>) -> Result<Option<GuardSet>> {
+    async fn acquire_until(&self, deadline: Option<Moment>) -> Result<GuardSet> {
         loop {
-            let mut guards = Vec::new();
+            let mut set = GuardSet { guards: Vec::new() };
             for lock in &self.locks {
-                let guard = match deadline {
-                    Some(deadline) => lock.acquire_within(deadline.saturating_since(lock.now())).await?,
-                    None => Some(lock.acquire().await?),
-                };
-                let Some(guard) = guard else { return Ok(None) };
-                guards.push(guard);
+                let timeout = deadline.map(|deadline| deadline.saturating_since(lock.now()));
+                set.guards.push(lock.acquire_for(timeout).await?);
             }
             // Start over if an earlier lock was lost during the wait for a later lock.
-            if guards.iter().all(Guard::is_held) {
-                return Ok(Some(GuardSet { guards }));
+            if set.is_held() {
+                return Ok(set);
             }
             if deadline.is_some_and(|deadline| self.locks[0].now() >= deadline) {
-                return Ok(None);
+                return Err(Error::busy());
             }
         }
     }
@@ -199,22 +195,20 @@ impl GuardSet {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Guard::release`], and [`ErrorKind::Lost`](crate::ErrorKind::Lost) if a lock was
-    /// already lost. After an error, this method still releases the remaining locks, and then returns the first error.
+    /// Returns the same errors as [`Guard::release`]. After an error, this method still releases the remaining locks.
+    /// It then returns the first loss, or else the first error.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, the locks are released in the background.
     pub async fn release(self) -> Result<()> {
-        let release = |guard: Guard| async move {
-            let name = guard.name().clone();
-            match guard.release().await? {
-                Ended::Released => Ok(()),
-                Ended::Lost(loss) => Err(Error::from(loss).during("releasing", &name)),
-            }
-        };
-        let results: Vec<_> = concurrently(self.guards.into_iter().map(release).collect()).collect().await;
-        results.into_iter().collect()
+        let releases = concurrently(self.guards.into_iter().map(Guard::release).collect());
+        let errors = releases.collect::<Vec<_>>().await.into_iter().filter_map(Result::err);
+        errors.min_by_key(|error| error.loss().is_none()).map_or(Ok(()), Err)
+    }
+
+    fn is_held(&self) -> bool {
+        self.guards.iter().all(Guard::is_held)
     }
 
     /// Releases all locks, and logs losses and failures instead of returning them.

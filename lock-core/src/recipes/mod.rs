@@ -16,7 +16,8 @@ mod hash;
 pub(crate) mod jobs;
 mod kept_record;
 mod lock_set;
-mod scope;
+mod panics;
+pub(crate) mod scope;
 
 pub use self::{
     any_lock::AnyLock,

@@ -32,9 +32,9 @@ async fn a_lock_is_renewed_until_its_guard_is_dropped_or_the_time_is_over() {
     assert_eq!(first.ended().await, Ended::Lost(Loss::Closed));
     assert_eq!((began.elapsed(), first.remaining()), (Duration::ZERO, Duration::ZERO));
 
-    assert!(rival.lock("first").unwrap().acquire_within(3 * TTL).await.unwrap().is_none());
+    assert!(rival.lock("first").unwrap().acquire_within(3 * TTL).await.unwrap_err().is_busy());
     drop(first);
-    assert!(rival.lock("first").unwrap().acquire_within(secs(1)).await.unwrap().is_some());
+    assert!(rival.lock("first").unwrap().acquire_within(secs(1)).await.is_ok());
     drop(rival.lock("last").unwrap().acquire().await.unwrap());
     assert_eq!(began.elapsed().as_secs(), (5 * TTL).as_secs());
     assert_eq!(closing.await.unwrap(), []);
@@ -56,7 +56,7 @@ async fn the_first_request_of_an_acquire_ends_at_once_and_its_claim_is_released(
     assert_eq!([waited.unwrap_err().kind(), tried.unwrap_err().kind()], [ErrorKind::Closed; 2]);
     assert_eq!(unconfirmed, []);
     for name in ["waited", "tried"] {
-        assert!(rival.lock(name).unwrap().try_acquire().await.unwrap().is_some());
+        assert!(rival.lock(name).unwrap().try_acquire().await.is_ok());
     }
 }
 
@@ -98,8 +98,8 @@ async fn the_max_hold_of_a_clone_ends_only_its_own_locks_and_close_does_not_exte
     let _limited = locks.with_max_hold(TTL).unwrap().lock("limited").unwrap().acquire().await.unwrap();
     let _other = locks.lock("other").unwrap().acquire().await.unwrap();
     let _closing = close(&locks, 9 * TTL);
-    assert!(rival.lock("limited").unwrap().acquire_within(3 * TTL).await.unwrap().is_some());
-    assert!(rival.lock("other").unwrap().acquire_within(3 * TTL).await.unwrap().is_none());
+    assert!(rival.lock("limited").unwrap().acquire_within(3 * TTL).await.is_ok());
+    assert!(rival.lock("other").unwrap().acquire_within(3 * TTL).await.unwrap_err().is_busy());
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::unless_busy,
     Locks, Name, Options, Result,
     backend::{Attempt, Backend, Claim, Release, Renewal},
     guarantees::Guarantees,
@@ -69,7 +70,7 @@ fn client(world: &World, by: Duration, before_acquire: Duration, before_release:
 async fn the_release_of_a_failed_acquire_has_time_to_connect() {
     let world = World::new();
     let locks = client(&world, secs(3), secs(0), secs(3));
-    assert!(locks.lock("x").unwrap().try_acquire().await.is_err());
+    assert!(unless_busy(locks.lock("x").unwrap().try_acquire().await).is_err());
     assert_eq!(world.store.lock_count(), 1);
     sleep(secs(16)).await;
     assert_eq!(world.store.lock_count(), 0);
@@ -83,7 +84,7 @@ async fn releases_keep_up_with_acquires_that_fail() {
     let mut tasks = JoinSet::new();
     for number in 0..64 {
         let lock = locks.lock(number.to_string()).unwrap();
-        tasks.spawn(async move { assert!(lock.try_acquire().await.is_err()) });
+        tasks.spawn(async move { assert!(unless_busy(lock.try_acquire().await).is_err()) });
     }
     tasks.join_all().await;
     assert!(world.store.lock_count() >= 32);
@@ -95,13 +96,13 @@ async fn releases_keep_up_with_acquires_that_fail() {
 async fn connecting_does_not_use_up_the_time_of_the_request() {
     let world = World::new();
     let locks = client(&world, millis(500), millis(1800), secs(0));
-    assert!(locks.lock("x").unwrap().try_acquire().await.unwrap().is_some());
+    assert!(locks.lock("x").unwrap().try_acquire().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_acquire_outlasts_a_server_that_is_a_little_slower_than_the_timeout() {
     let lock = client(&World::new(), millis(2500), secs(0), secs(0)).lock("a").unwrap();
-    assert!(lock.acquire_within(secs(5)).await.unwrap().is_some());
+    assert!(lock.acquire_within(secs(5)).await.is_ok());
     drop(lock.acquire().await.unwrap());
     assert!(lock.try_acquire().await.unwrap_err().to_string().contains("raise `request_timeout`"));
 }
@@ -154,5 +155,5 @@ async fn a_failed_connection_for_renewals_costs_no_lock_and_is_not_tried_for_eac
 async fn a_set_that_takes_longer_than_max_hold_to_acquire_gives_up_after_its_timeout() {
     let locks = client(&World::new(), millis(20), secs(0), secs(0)).with_max_hold(millis(200)).unwrap();
     let set = locks.lock_all((0..20).map(|number| number.to_string())).unwrap();
-    assert!(timeout(secs(3), set.acquire_within(secs(1))).await.unwrap().unwrap().is_none());
+    assert!(timeout(secs(3), set.acquire_within(secs(1))).await.unwrap().unwrap_err().is_busy());
 }

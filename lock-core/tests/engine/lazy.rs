@@ -6,7 +6,8 @@ use std::sync::{
 };
 
 use lock_core::{
-    Error, ErrorKind, Locks, Options, Result, backend::connecting, guarantees::Promise, memory::Memory,
+    __private::unless_busy, Error, ErrorKind, Locks, Options, Result, backend::connecting,
+    guarantees::Promise, memory::Memory,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -37,7 +38,7 @@ async fn no_failure_to_connect_is_final() {
     let lock = locks.lock("a").unwrap().shared();
     assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::Denied);
     assert!(lock.status().await.is_err());
-    assert!(lock.try_acquire().await.unwrap_err().is_transient());
+    assert!(unless_busy(lock.try_acquire().await).unwrap_err().is_transient());
     lock.acquire().await.unwrap().release().await.unwrap();
     assert_eq!(attempts.load(SeqCst), 6);
 }
@@ -54,7 +55,10 @@ async fn requests_share_an_attempt_that_outlives_their_timeout() {
         }
     });
     for name in ["a", "b"] {
-        assert_eq!(locks.lock(name).unwrap().try_acquire().await.unwrap_err().kind(), ErrorKind::Timeout);
+        assert_eq!(
+            unless_busy(locks.lock(name).unwrap().try_acquire().await).unwrap_err().kind(),
+            ErrorKind::Timeout
+        );
     }
     answer.cancel();
     locks.ensure_connected().await.unwrap();

@@ -45,14 +45,14 @@ async fn close_ends_everything_and_returns_the_unreleased_locks() {
     assert_eq!(locks.lock("new").unwrap().try_acquire().await.unwrap_err().kind(), ErrorKind::Closed);
     drop(dropped);
     tokio::time::sleep(millis(1)).await;
-    assert!(rival.lock("dropped").unwrap().try_acquire().await.unwrap().is_some());
+    assert!(rival.lock("dropped").unwrap().try_acquire().await.is_ok());
     assert!(
-        rival.lock("held").unwrap().try_acquire().await.unwrap().is_none(),
+        rival.lock("held").unwrap().try_acquire().await.unwrap_err().is_busy(),
         "released while the guard lived"
     );
     assert_eq!(closing.await.unwrap(), []);
     assert_eq!(begun.elapsed(), secs(3));
-    assert!(rival.lock("held").unwrap().try_acquire().await.unwrap().is_some());
+    assert!(rival.lock("held").unwrap().try_acquire().await.is_ok());
     assert!(foreign.is_held(), "somebody else's lock was touched");
 
     let (locks, stuck) = world.client();
@@ -71,15 +71,15 @@ async fn release_says_what_it_found() {
     let lock = locks.lock("x").unwrap();
 
     let guard = lock.acquire().await.unwrap();
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
 
     let guard = lock.acquire().await.unwrap();
     world.store.revoke(guard.name());
-    assert_eq!(guard.release().await.unwrap(), Ended::Lost(Loss::Revoked));
+    assert_eq!(guard.release().await.unwrap_err().loss(), Some(Loss::Revoked));
 
     let guard = lock.acquire().await.unwrap();
     script.next(RequestKind::Release, Injection::LoseReply);
-    assert_eq!(guard.release().await.unwrap(), Ended::Released, "the repeat finds what the first one did");
+    guard.release().await.expect("the repeat finds what the first one did");
 
     let guard = lock.acquire().await.unwrap();
     script.always(RequestKind::Release, Injection::Refuse);
@@ -108,7 +108,7 @@ async fn a_lease_that_ends_during_the_release_is_no_loss() {
     let release = tokio::spawn(guard.release());
     tokio::time::sleep(secs(4)).await;
     script.heal();
-    assert_eq!(release.await.unwrap().unwrap(), Ended::Released);
+    release.await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -176,7 +176,7 @@ fn a_guard_may_be_dropped_without_a_runtime_and_after_its_shutdown() {
     let told = second.block_on(waiting).unwrap().map(drop);
     assert!(told.is_err(), "a waiter hangs on a runtime that is gone");
     assert!(guard.is_held(), "it is renewed by the background thread");
-    assert_eq!(second.block_on(guard.release()).unwrap(), Ended::Released);
+    second.block_on(guard.release()).unwrap();
     assert_eq!(second.block_on(lost), Ended::Released);
 }
 
@@ -236,7 +236,7 @@ async fn guards_outlive_their_locks() {
     drop(locks);
     tokio::time::sleep(TTL * 3).await;
     assert!(guard.is_held());
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
 }
 
 /// A backend whose renewals hang, and which counts the releases that overlap a renewal.
@@ -285,7 +285,7 @@ async fn a_backend_gets_one_request_of_a_claim_at_a_time() {
     for _ in 0..2 {
         let released = lock.acquire().await.unwrap();
         tokio::time::sleep(TTL / 3).await;
-        assert_eq!(released.release().await.unwrap(), Ended::Released);
+        released.release().await.unwrap();
         let dropped = lock.acquire().await.unwrap();
         tokio::time::sleep(TTL / 3).await;
         drop(dropped);

@@ -30,7 +30,7 @@ async fn a_held_lock_is_renewed_and_its_token_stays() {
     // A renewal is due after each third of the usable lease, or up to a tenth of that period earlier.
     let renewals = script.calls(RequestKind::Renew);
     assert!((60..=68).contains(&renewals), "{renewals}");
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,7 +91,7 @@ async fn a_late_renewal_revives_nothing() {
     tokio::time::sleep(secs(5)).await;
     assert!(!guard.is_held());
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Expired));
-    assert_eq!(guard.release().await.unwrap(), Ended::Lost(Loss::Expired));
+    assert_eq!(guard.release().await.unwrap_err().loss(), Some(Loss::Expired));
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,7 +133,7 @@ async fn a_loss_on_the_server_is_reported_at_the_next_renewal() {
     assert!(world.store.revoke(&Name::new("x").unwrap()));
     let lost = timeout(TTL / 3, guard.ended()).await.unwrap();
     assert_eq!(lost, Ended::Lost(Loss::Revoked));
-    assert_eq!(guard.release().await.unwrap(), Ended::Lost(Loss::Revoked));
+    assert_eq!(guard.release().await.unwrap_err().loss(), Some(Loss::Revoked));
     assert_eq!(script.calls(RequestKind::Release), 0, "there was nothing to release");
 }
 
@@ -267,7 +267,7 @@ async fn a_release_does_not_wait_for_a_renewal_in_flight() {
     tokio::time::sleep(TTL / 3).await;
     assert_eq!(script.calls(RequestKind::Renew), 1);
     let begun = Instant::now();
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
     assert_eq!(begun.elapsed(), secs(0));
     script.heal();
     tokio::time::sleep(TTL).await;
@@ -311,7 +311,7 @@ async fn a_release_after_max_hold_or_an_eviction_waits_for_the_server() {
             }
             guard.ended().await;
             script.always(RequestKind::Release, injection);
-            assert_eq!(guard.release().await.unwrap(), Ended::Lost(loss));
+            assert_eq!(guard.release().await.unwrap_err().loss(), Some(loss));
             assert_eq!((script.calls(RequestKind::Release), world.store.lock_count()), (1, left));
         }
     }

@@ -105,7 +105,7 @@ async fn without_notifications_polling_backs_off_with_jitter() {
     mute.attempt = Box::new(|attempt| with_wake(attempt, || None));
     let asked = mute.asked.clone();
     let locks = mute.locks(&world);
-    assert!(locks.lock("x").unwrap().acquire_within(secs(60)).await.unwrap().is_none());
+    assert!(locks.lock("x").unwrap().acquire_within(secs(60)).await.unwrap_err().is_busy());
     let asked = asked.lock().unwrap();
     assert!((100..=300).contains(&asked.len()), "{} polls in a minute", asked.len());
     let pauses: Vec<Duration> = asked.windows(2).map(|pair| pair[1] - pair[0]).skip(10).collect();

@@ -36,8 +36,8 @@ async fn waits_holds_and_losses_are_measured() {
     let (locks, seen) = observed(&plain);
     let rival = plain.lock("a").unwrap().acquire().await.unwrap();
     let lock = locks.with_max_hold(secs(7)).unwrap().lock("a").unwrap().with_ttl(TTL * 2).unwrap();
-    assert!(lock.try_acquire().await.unwrap().is_none());
-    assert!(lock.acquire_within(secs(2)).await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap_err().is_busy());
+    assert!(lock.acquire_within(secs(2)).await.unwrap_err().is_busy());
     let (guard, ()) = tokio::join!(lock.acquire(), async {
         sleep(secs(3)).await;
         drop(rival);
@@ -66,7 +66,7 @@ async fn of_several_choices_only_the_one_that_is_taken_counts() {
     let (locks, seen) = observed(&plain);
     let rivals = plain.lock_all(["a", "b"]).unwrap().acquire().await.unwrap();
     let any = locks.lock_any(["b", "a"]).unwrap();
-    assert!(any.acquire_within(secs(1)).await.unwrap().is_none());
+    assert!(any.acquire_within(secs(1)).await.unwrap_err().is_busy());
     let (guard, ()) = tokio::join!(any.acquire(), async {
         sleep(secs(3)).await;
         drop(rivals);
@@ -85,7 +85,7 @@ async fn each_run_of_a_job_is_reported_and_its_helpers_are_not() {
         let mut ends = [("job", Job(outcome), 4), ("job", Released, 4)];
         match outcome {
             Outcome::Done => job.complete().await.unwrap(),
-            Outcome::Failed(_) => drop(job.fail(outcome).await.unwrap()),
+            Outcome::Failed(_) => job.fail(outcome).await.unwrap(),
             _ => {
                 drop(job);
                 ends.reverse();

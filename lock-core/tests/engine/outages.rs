@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lock_core::{Lock, Options, Result};
+use lock_core::{__private::unless_busy, Lock, Options, Result};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep},
@@ -116,7 +116,7 @@ async fn the_releases_of_failed_tries_do_not_flood_a_server_that_refuses_them() 
     script.always(RequestKind::Acquire, Injection::LoseReply);
     script.always(RequestKind::Release, Injection::Refuse);
     for number in 0..TRIES {
-        locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+        unless_busy(locks.lock(number.to_string()).unwrap().try_acquire().await).unwrap_err();
         sleep(millis(250)).await;
     }
     sleep(secs(10)).await;
@@ -140,7 +140,7 @@ async fn releases_stop_taking_turns_when_an_outage_ends_in_a_permanent_refusal()
     script.always(RequestKind::Acquire, Injection::LoseReply);
     script.always(RequestKind::Release, Injection::Refuse);
     for number in 0..60 {
-        locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+        unless_busy(locks.lock(number.to_string()).unwrap().try_acquire().await).unwrap_err();
     }
     sleep(secs(1)).await;
     script.always(RequestKind::Release, Injection::Deny);
@@ -161,7 +161,7 @@ async fn guards_that_cannot_be_released_do_not_delay_the_release_of_a_failed_try
     script.always(RequestKind::Release, Injection::Refuse);
     script.next(RequestKind::Acquire, Injection::LoseReply);
     drop(guards);
-    locks.lock("a").unwrap().try_acquire().await.unwrap_err();
+    unless_busy(locks.lock("a").unwrap().try_acquire().await).unwrap_err();
     sleep(millis(1)).await;
     script.always(RequestKind::Release, Injection::HangBefore);
     let earlier = script.calls(RequestKind::Release);
@@ -178,7 +178,7 @@ async fn failed_releases_are_repeated_immediately_if_they_are_few_or_the_server_
         for number in 0..tries {
             script.next(RequestKind::Acquire, Injection::LoseReply);
             script.next(RequestKind::Release, Injection::Refuse);
-            locks.lock(number.to_string()).unwrap().try_acquire().await.unwrap_err();
+            unless_busy(locks.lock(number.to_string()).unwrap().try_acquire().await).unwrap_err();
         }
         sleep(millis(1)).await;
         if answers {

@@ -144,7 +144,7 @@ async fn what_was_never_sent_is_not_released() {
     tokio::time::sleep(TTL).await;
     assert_eq!((script.calls(RequestKind::Acquire), script.calls(RequestKind::Release)), (0, 0));
     connected.store(true, SeqCst);
-    assert!(lock.try_acquire().await.unwrap().is_some());
+    assert!(lock.try_acquire().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,7 +187,7 @@ async fn a_wait_with_a_timeout_outlasts_an_outage_that_is_shorter() {
     tokio::time::sleep(TTL * 5).await;
     script.heal();
     for acquired in burst {
-        assert!(acquired.await.unwrap().unwrap().is_some());
+        assert!(acquired.await.unwrap().is_ok());
     }
 }
 
@@ -206,7 +206,7 @@ async fn acquires_that_nobody_polls_stop_no_other() {
     script.heal();
     for name in 0..500 {
         let guard = locks.lock(format!("other/{name}")).unwrap().acquire_within(secs(1)).await.unwrap();
-        guard.unwrap().release().await.unwrap();
+        guard.release().await.unwrap();
     }
 }
 
@@ -226,7 +226,7 @@ async fn a_name_whose_release_hangs_delays_no_other() {
     for name in 0..100 {
         let lock = locks.lock(format!("other/{name}")).unwrap();
         drop(lock.acquire().await.unwrap());
-        assert!(lock.try_acquire().await.unwrap().is_some(), "not released");
+        assert!(lock.try_acquire().await.is_ok(), "not released");
     }
 }
 
@@ -255,7 +255,7 @@ fn releases_on_a_blocked_runtime_delay_no_other() {
     drop(guard);
     let next = Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let other = Locks::new(store).unwrap();
-        other.lock("x").unwrap().acquire_within(secs(10)).await.unwrap().is_some()
+        other.lock("x").unwrap().acquire_within(secs(10)).await.is_ok()
     });
     assert!(next, "not released: {:?}", locks.statistics());
 }
@@ -338,14 +338,14 @@ async fn a_try_right_after_a_drop_finds_the_lock_free() {
     let (locks, script) = world.client();
     let lock = locks.lock("x").unwrap();
     for round in 0..100 {
-        drop(lock.try_acquire().await.unwrap().unwrap_or_else(|| panic!("busy in round {round}")));
+        drop(lock.try_acquire().await.unwrap_or_else(|error| panic!("round {round}: {error}")));
     }
     // An unanswered release delays `try_acquire` by at most one request timeout.
     let guard = lock.acquire().await.unwrap();
     script.always(RequestKind::Release, Injection::HangBefore);
     drop(guard);
     let begun = Instant::now();
-    assert!(lock.try_acquire().await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap_err().is_busy());
     assert!(begun.elapsed() <= TTL / 6 + millis(1), "{:?}", begun.elapsed());
 }
 
@@ -359,7 +359,7 @@ async fn releasing_a_lost_guard_waits_for_nobody() {
     }
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Expired));
     let begun = Instant::now();
-    assert_eq!(guard.release().await.unwrap(), Ended::Lost(Loss::Expired));
+    assert_eq!(guard.release().await.unwrap_err().loss(), Some(Loss::Expired));
     assert_eq!(begun.elapsed(), millis(0));
 }
 

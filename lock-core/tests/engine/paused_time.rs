@@ -37,7 +37,7 @@ async fn a_wait_ends_before_a_longer_hold() {
         sleep(secs(60)).await;
         guard.release().await
     });
-    assert!(second.acquire_within(secs(5)).await.unwrap().is_none());
+    assert!(second.acquire_within(secs(5)).await.unwrap_err().is_busy());
     assert_eq!(began.elapsed().as_secs(), 5);
     assert!(second.acquire().await.unwrap().is_held());
     assert_eq!(began.elapsed().as_secs(), 60);
@@ -58,14 +58,14 @@ async fn a_lock_stays_held_during_a_sleep_and_when_time_jumps() {
     let guard = open(&store).acquire().await.unwrap();
     sleep(HOUR).await;
     let latecomer = open(&store);
-    assert!(guard.is_held() && latecomer.try_acquire().await.unwrap().is_none());
+    assert!(guard.is_held() && latecomer.try_acquire().await.unwrap_err().is_busy());
     for _ in 0..3 {
         advance(HOUR).await;
-        assert!(latecomer.try_acquire().await.unwrap().is_none());
+        assert!(latecomer.try_acquire().await.unwrap_err().is_busy());
         guard.ensure(secs(25)).unwrap();
         assert_eq!(guard.ensure(HOUR).unwrap_err().kind(), ErrorKind::NotGuaranteed);
     }
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,8 +74,8 @@ async fn a_lost_lock_passes_on_when_its_lease_ends() {
     let guard = first.acquire().await.unwrap();
     second.evict().await.unwrap();
     assert_eq!(guard.ended().await, Ended::Lost(Loss::Evicted));
-    assert!(second.acquire_within(secs(15)).await.unwrap().is_none());
-    assert!(second.acquire_within(secs(20)).await.unwrap().is_some());
+    assert!(second.acquire_within(secs(15)).await.unwrap_err().is_busy());
+    assert!(second.acquire_within(secs(20)).await.is_ok());
 }
 
 #[test]
@@ -88,9 +88,9 @@ fn locks_outlive_the_paused_runtime_that_opened_them() {
     for is_paused in [true, false] {
         runtime(is_paused).block_on(async {
             drop(lock.acquire().await.unwrap());
-            let guard = lock.try_acquire().await.unwrap().unwrap();
-            assert!(lock.acquire_within(millis(20)).await.unwrap().is_none());
-            assert_eq!(guard.release().await.unwrap(), Ended::Released);
+            let guard = lock.try_acquire().await.unwrap();
+            assert!(lock.acquire_within(millis(20)).await.unwrap_err().is_busy());
+            guard.release().await.unwrap();
         });
     }
 }
@@ -100,9 +100,9 @@ fn a_guard_of_another_runtime_survives_the_end_of_the_paused_one() {
     let (paused, other) = (runtime(true), runtime(false));
     let lock = paused.block_on(async { open(&Memory::new()) });
     let guard = other.block_on(lock.acquire()).unwrap();
-    assert!(paused.block_on(lock.acquire_within(secs(60))).unwrap().is_none());
+    assert!(paused.block_on(lock.acquire_within(secs(60))).unwrap_err().is_busy());
     drop(paused);
-    assert_eq!(other.block_on(guard.release()).unwrap(), Ended::Released);
+    other.block_on(guard.release()).unwrap();
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn runtimes_with_different_times_exclude_each_other() {
         let is_free = || {
             other_runtime.block_on(async {
                 sleep(if other { HOUR } else { Duration::ZERO }).await;
-                open(&store).try_acquire().await.unwrap().is_some()
+                open(&store).try_acquire().await.is_ok()
             })
         };
         assert!(!is_free());

@@ -1,6 +1,6 @@
 //! Tests that the readers of one process ask for a lock one after the other.
 
-use lock_core::{Guard, Lock};
+use lock_core::{__private::unless_busy, Guard, Lock};
 use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
@@ -47,7 +47,7 @@ async fn no_reader_overtakes_a_writer_of_its_own_or_of_another_process() {
         let later = start(ours.shared()).await;
         holder.release().await.unwrap();
         let reader = earlier.await.unwrap();
-        assert!(ours.shared().try_acquire().await.unwrap().is_none() && !writer.is_finished());
+        assert!(ours.shared().try_acquire().await.unwrap_err().is_busy() && !writer.is_finished());
         reader.release().await.unwrap();
         let writer = writer.await.unwrap();
         assert!(!later.is_finished());
@@ -61,7 +61,7 @@ async fn readers_that_only_try_take_turns() {
     let (locks, script) = World::new().client();
     script.always(RequestKind::Acquire, Injection::HangBefore);
     for lock in vec![locks.lock("a").unwrap().shared(); 3] {
-        tokio::spawn(async move { lock.try_acquire().await });
+        tokio::spawn(async move { unless_busy(lock.try_acquire().await) });
     }
     sleep(millis(5)).await;
     assert_eq!(script.calls(RequestKind::Acquire), 1);

@@ -52,27 +52,67 @@ async fn a_failed_release_does_not_turn_finished_work_into_an_error() {
     }
 }
 
-const WAITS_FOR_ITSELF: &str = "not reentrant";
+#[tokio::test(start_paused = true)]
+async fn a_loss_during_work_that_finishes_is_an_error_but_the_error_of_the_work_comes_first() {
+    for is_known in [false, true] {
+        for (result, expected) in [(Ok(()), ErrorKind::Lost), (Err(ErrorKind::Denied), ErrorKind::Denied)] {
+            let world = World::new();
+            let lock = world.client().0.lock("a").unwrap();
+            let ran = lock.run_within(secs(1), async |guard| {
+                assert!(world.store.revoke(guard.name()));
+                if is_known {
+                    guard.write_record("").await.unwrap_err();
+                }
+                assert_eq!(guard.is_held(), !is_known);
+                result.map_err(|kind| Error::new(kind, "declined"))
+            });
+            assert_eq!(ran.await.unwrap_err().kind(), expected);
+        }
+    }
+}
 
 #[tokio::test(start_paused = true)]
-async fn work_that_waits_for_its_own_lock_warns_once() {
-    let (log, _default) = Log::start(tracing::Level::WARN);
+async fn work_that_waits_for_its_own_lock_fails_at_once() {
     let (locks, _) = World::new().client();
     let [outer, between] = ["a", "b"].map(|name| locks.lock(name).unwrap());
     let inner = async |_: &_| outer.run_within(secs(60), async |_| Ok::<_, Error>(())).await;
     let nested = outer.run_within(secs(1), async |_| between.run_within(secs(1), inner).await).await;
-    assert!(nested.unwrap_err().is_busy());
-    assert_eq!(log.text().matches(WAITS_FOR_ITSELF).count(), 1, "{}", log.text());
+    let error = nested.unwrap_err();
+    assert_eq!((error.kind(), error.is_transient()), (ErrorKind::Deadlock, false));
+    assert!(error.to_string().contains("LockScope"), "{error}");
+
+    let most = locks.semaphore("gpus", 3).unwrap().permits(2).unwrap();
+    for (held, wanted) in [(outer.shared(), &outer), (outer.clone(), &outer.shared()), (most.clone(), &most)]
+    {
+        let nested = held.run_within(secs(1), async |_| wanted.acquire().await).await;
+        assert_eq!(nested.unwrap_err().kind(), ErrorKind::Deadlock);
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn waits_that_can_end_cause_no_warning() {
+async fn a_task_that_the_work_only_polls_can_wait_for_the_lock() {
+    let (lock, tasks) = (World::new().client().0.lock("a").unwrap(), tokio::task::LocalSet::new());
+    let next = lock.clone();
+    let next = tasks.spawn_local(async move { next.acquire().await });
+    let work = async |_: &_| {
+        tasks.run_until(tokio::time::sleep(secs(1))).await;
+        Ok::<_, Error>(())
+    };
+    lock.run_within(secs(1), work).await.unwrap();
+    assert!(tasks.run_until(next).await.unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_that_can_end_are_no_deadlock() {
     let (log, _default) = Log::start(tracing::Level::WARN);
     let (locks, _) = World::new().client();
     let lock = locks.lock("a").unwrap();
     let work = async |_: &_| {
         tokio::time::sleep(secs(1)).await;
-        assert!(lock.try_acquire().await?.is_none() && lock.acquire_within(secs(0)).await?.is_none());
+        assert!(
+            lock.try_acquire().await.unwrap_err().is_busy()
+                && lock.acquire_within(secs(0)).await.unwrap_err().is_busy()
+        );
         drop(locks.lock_any(["a", "b"])?.acquire().await?);
         World::new().client().0.lock("a")?.acquire().await.map(drop)
     };

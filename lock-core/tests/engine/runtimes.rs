@@ -11,6 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::unless_busy,
     ErrorKind, Guard, Locks, Options, Result,
     backend::{Attempt, Backend, Busy, Claim, Mutex, Release, Renewal},
     guarantees::Guarantees,
@@ -61,7 +62,7 @@ impl Stage {
         let locks = runtime.block_on(async { Locks::with_options(store.clone(), options()) }).unwrap();
         let runtime = (!matches!(opener, Opener::ShutsDownFirst)).then_some(runtime);
         let lock = locks.lock("x").unwrap();
-        let mut wait: Wait = Box::pin(async move { lock.acquire_within(timeout).await });
+        let mut wait: Wait = Box::pin(async move { unless_busy(lock.acquire_within(timeout).await) });
         let (_opener, stop) = oneshot::channel();
         {
             let _inside = caller.enter();
@@ -194,7 +195,7 @@ fn waits_leave_no_tasks_on_an_opener_that_has_been_idle_for_a_second() {
     let lock = opener.block_on(async { Locks::new(Memory::new()) }).unwrap().lock("x").unwrap();
     let _held = caller.block_on(lock.acquire()).unwrap();
     let tasks_after_a_wait = |timeout| {
-        assert!(caller.block_on(lock.acquire_within(timeout)).unwrap().is_none());
+        assert!(caller.block_on(lock.acquire_within(timeout)).unwrap_err().is_busy());
         opener.metrics().num_alive_tasks()
     };
     assert_eq!(tasks_after_a_wait(secs(2)), tasks_after_a_wait(SHORT));
@@ -221,7 +222,7 @@ fn a_wait_stays_on_a_runtime_with_workers_and_ends_with_it() {
     let _held = opener.block_on(lock.acquire()).unwrap();
     let (idle, waiter) = (current_thread(), lock.clone());
     let caller = idle.handle().clone();
-    assert!(in_time(move || caller.block_on(waiter.acquire_within(millis(20)))).unwrap().is_none());
+    assert!(in_time(move || caller.block_on(waiter.acquire_within(millis(20)))).unwrap_err().is_busy());
     drop(opener);
     assert_eq!(in_time(move || idle.block_on(lock.acquire())).unwrap_err().kind(), ErrorKind::NoRuntime);
 }

@@ -1,6 +1,6 @@
 //! Tests who keeps to the delay that a throttling server asks for.
 
-use lock_core::{ErrorKind, recipes::Election};
+use lock_core::{__private::unless_busy, ErrorKind, recipes::Election};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{
@@ -43,7 +43,7 @@ async fn a_waiter_asks_once_more_at_its_deadline_if_the_delay_ends_later() {
         let _held = world.client().0.lock(if is_busy { "x" } else { "y" }).unwrap().acquire().await.unwrap();
         script.next(RequestKind::Acquire, Injection::Throttle(60));
         let began = Instant::now();
-        let guard = locks.lock("x").unwrap().acquire_within(secs(3)).await.unwrap();
+        let guard = unless_busy(locks.lock("x").unwrap().acquire_within(secs(3)).await).unwrap();
         assert_eq!((guard.is_none(), began.elapsed()), (is_busy, secs(3)));
         assert_eq!(script.calls(RequestKind::Acquire), 2);
     }

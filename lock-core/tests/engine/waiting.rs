@@ -12,6 +12,7 @@ use std::{
 
 use async_trait::async_trait;
 use lock_core::{
+    __private::unless_busy,
     ErrorKind, Locks, Name, Result,
     backend::{Attempt, Backend, Claim, Owner, Release, Renewal},
     guarantees::Guarantees,
@@ -28,11 +29,11 @@ async fn a_busy_lock_returns_none_at_the_timeout() {
     let (rival, _) = world.client();
     let _held = rival.lock("x").unwrap().acquire().await.unwrap();
     let lock = locks.lock("x").unwrap();
-    assert!(lock.try_acquire().await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap_err().is_busy());
     let begun = Instant::now();
-    assert!(lock.acquire_within(secs(3)).await.unwrap().is_none());
+    assert!(lock.acquire_within(secs(3)).await.unwrap_err().is_busy());
     assert_eq!(begun.elapsed(), secs(3));
-    assert!(lock.acquire_within(secs(0)).await.unwrap().is_none());
+    assert!(lock.acquire_within(secs(0)).await.unwrap_err().is_busy());
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,7 +47,7 @@ async fn a_task_past_its_timeout_asks_when_the_one_before_it_is_cancelled() {
         async move { lock.acquire().await.map(drop) }
     });
     tokio::time::sleep(millis(1)).await;
-    let behind = tokio::spawn(async move { lock.acquire_within(millis(1)).await });
+    let behind = tokio::spawn(async move { unless_busy(lock.acquire_within(millis(1)).await) });
     tokio::time::sleep(millis(5)).await;
     first.abort();
     let begun = Instant::now();
@@ -60,10 +61,10 @@ async fn the_holder_itself_waits_too() {
     let (locks, _) = world.client();
     let lock = locks.lock("x").unwrap();
     let guard = lock.acquire().await.unwrap();
-    assert!(lock.try_acquire().await.unwrap().is_none());
-    assert!(lock.acquire_within(secs(1)).await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap_err().is_busy());
+    assert!(lock.acquire_within(secs(1)).await.unwrap_err().is_busy());
     guard.release().await.unwrap();
-    assert!(lock.try_acquire().await.unwrap().is_some());
+    assert!(lock.try_acquire().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,13 +75,13 @@ async fn a_server_that_does_not_answer_is_an_error_soon_after_the_timeout() {
     let lock = locks.lock("x").unwrap();
     let begun = Instant::now();
     let behind = lock.clone();
-    let behind = tokio::spawn(async move { behind.acquire_within(secs(3)).await });
+    let behind = tokio::spawn(async move { unless_busy(behind.acquire_within(secs(3)).await) });
     let error = timeout(secs(60), lock.acquire_within(secs(3))).await.expect("an answer").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
     // The request timeout is a sixth of the ttl.
     assert!(begun.elapsed() <= secs(3) + TTL / 6, "{:?}", begun.elapsed());
     assert_eq!(behind.await.unwrap().unwrap_err().kind(), ErrorKind::Timeout);
-    let error = lock.try_acquire().await.unwrap_err();
+    let error = unless_busy(lock.try_acquire().await).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
 }
 
@@ -91,7 +92,7 @@ async fn the_last_response_decides_between_none_and_an_error() {
     let (rival, _) = world.client();
     let _held = rival.lock("x").unwrap().acquire().await.unwrap();
     let lock = locks.lock("x").unwrap();
-    let waiting = tokio::spawn(async move { lock.acquire_within(secs(60)).await });
+    let waiting = tokio::spawn(async move { unless_busy(lock.acquire_within(secs(60)).await) });
     tokio::time::sleep(secs(1)).await;
     script.always(RequestKind::Acquire, Injection::Refuse);
     assert_eq!(waiting.await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable);
@@ -159,7 +160,7 @@ async fn none_means_that_the_queue_was_left() {
     let held = rival.lock("x").unwrap().acquire().await.unwrap();
     let lock = locks.lock("x").unwrap();
     for wait in [secs(0), secs(1)] {
-        assert!(lock.acquire_within(wait).await.unwrap().is_none());
+        assert!(lock.acquire_within(wait).await.unwrap_err().is_busy());
     }
     held.release().await.unwrap();
     // The claims must be gone already, although no background task has run since `acquire_within` returned.
@@ -207,7 +208,7 @@ async fn a_try_gives_way_to_tasks_that_wait() {
     });
     tokio::time::sleep(secs(1)).await;
     let asked = script.calls(RequestKind::Acquire);
-    assert!(lock.try_acquire().await.unwrap().is_none());
+    assert!(lock.try_acquire().await.unwrap_err().is_busy());
     assert_eq!(script.calls(RequestKind::Acquire), asked);
     drop(held);
     drop(waiting.await.unwrap().unwrap());
@@ -282,7 +283,7 @@ async fn waiters_are_bounded() {
     assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::TooManyWaiters);
     waiting.iter().for_each(tokio::task::JoinHandle::abort);
     tokio::time::sleep(millis(1)).await;
-    assert!(lock.acquire_within(millis(1)).await.unwrap().is_none());
+    assert!(lock.acquire_within(millis(1)).await.unwrap_err().is_busy());
 }
 
 #[tokio::test(start_paused = true)]
@@ -370,10 +371,10 @@ async fn only_the_first_attempt_of_a_claim_is_fresh() {
     for first in [Injection::Refuse, Injection::LoseReply, Injection::Pass] {
         let held = rival.lock("x").unwrap().acquire().await.unwrap();
         script.next(RequestKind::Acquire, first);
-        assert!(lock.acquire_within(secs(30)).await.unwrap().is_none());
+        assert!(lock.acquire_within(secs(30)).await.unwrap_err().is_busy());
         held.release().await.unwrap();
         lock.acquire().await.unwrap().release().await.unwrap();
-        lock.try_acquire().await.unwrap().unwrap().release().await.unwrap();
+        lock.try_acquire().await.unwrap().release().await.unwrap();
     }
     let fresh = fresh.lock().unwrap();
     assert_eq!(fresh.len(), 9, "a claim for each call");

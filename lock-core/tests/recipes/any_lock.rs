@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, pin::pin};
 
-use lock_core::{ErrorKind, Guard, Locks, recipes::AnyLock};
+use lock_core::{__private::unless_busy, ErrorKind, Guard, Locks, recipes::AnyLock};
 use tokio::{
     task::JoinHandle,
     time::{Instant, sleep, timeout},
@@ -127,7 +127,7 @@ async fn a_waiter_for_more_locks_than_it_can_queue_for_does_not_starve() {
     let began = Instant::now();
     while let Some(again) = {
         guards.pop().unwrap().release().await.unwrap();
-        all.choices()[999].try_acquire().await.unwrap()
+        unless_busy(all.choices()[999].try_acquire().await).unwrap()
     } {
         guards.push(again);
         sleep(millis(100)).await;
@@ -146,7 +146,11 @@ async fn a_waiter_that_moves_from_queue_to_queue_leaves_no_lock_out() {
     for round in 0..120 {
         let pool = pool.clone();
         let waiting = tokio::spawn(async move {
-            if round % 2 == 0 { pool.acquire().await.ok() } else { pool.acquire_within(TTL).await.unwrap() }
+            if round % 2 == 0 {
+                pool.acquire().await.ok()
+            } else {
+                unless_busy(pool.acquire_within(TTL).await).unwrap()
+            }
         });
         sleep(millis(10)).await;
         guards.remove(0).release().await.unwrap();
@@ -160,17 +164,17 @@ async fn none_means_that_all_are_busy() {
     let world = World::new();
     let (mut guards, (locks, script)) = (hold_all(&any(&world.client().0, 1000)).await, world.client());
     let (any, began) = (any(&locks, 1000), Instant::now());
-    assert!(any.acquire_within(millis(50)).await.unwrap().is_none());
+    assert!(any.acquire_within(millis(50)).await.unwrap_err().is_busy());
     assert!(began.elapsed() < millis(100));
     sleep(millis(1)).await;
     assert_eq!(locks.names("").await.unwrap().len(), 1000);
 
     guards.pop().unwrap().release().await.unwrap();
-    assert!(any.acquire_within(millis(1)).await.unwrap().is_some());
+    assert!(any.acquire_within(millis(1)).await.is_ok());
 
     script.always(RequestKind::Acquire, Injection::Refuse);
-    assert!(any.acquire_within(secs(1)).await.unwrap_err().is_transient());
-    assert!(any.try_acquire().await.unwrap_err().is_transient());
+    assert!(unless_busy(any.acquire_within(secs(1)).await).unwrap_err().is_transient());
+    assert!(unless_busy(any.try_acquire().await).unwrap_err().is_transient());
     assert!(any.acquire().await.unwrap_err().is_transient());
 }
 

@@ -130,8 +130,8 @@ async fn a_set_is_acquired_as_a_whole_or_not_at_all() {
     let [locks, other] = [(); 2].map(|()| Locks::new(store.clone()).unwrap());
     let busy = other.lock("b").unwrap().acquire().await.unwrap();
     let set = locks.lock_all(["c", "b", "a"]).unwrap();
-    assert!(set.acquire_within(Duration::from_millis(20)).await.unwrap().is_none());
-    assert!(other.lock("a").unwrap().acquire_within(HOUR).await.unwrap().is_some(), "`a` is kept");
+    assert!(set.acquire_within(Duration::from_millis(20)).await.unwrap_err().is_busy());
+    assert!(other.lock("a").unwrap().acquire_within(HOUR).await.is_ok(), "`a` is kept");
     busy.release().await.unwrap();
 
     let guards = set.acquire().await.unwrap();
@@ -149,11 +149,11 @@ async fn trying_a_busy_set_leaves_its_other_locks_free() {
     let [locks, other] = [(); 2].map(|()| Locks::new(store.clone()).unwrap());
     let busy = other.lock("b").unwrap().acquire().await.unwrap();
     let set = locks.lock_all(["a", "b"]).unwrap().with_ttl(HOUR).unwrap();
-    assert!(set.try_acquire().await.unwrap().is_none());
-    other.lock("a").unwrap().try_acquire().await.unwrap().expect("`a` is kept").release().await.unwrap();
+    assert!(set.try_acquire().await.unwrap_err().is_busy());
+    other.lock("a").unwrap().try_acquire().await.expect("`a` is kept").release().await.unwrap();
     busy.release().await.unwrap();
 
-    let guards = set.try_acquire().await.unwrap().unwrap();
+    let guards = set.try_acquire().await.unwrap();
     assert_eq!(guards.guards().iter().filter(|guard| guard.ttl() > HOUR / 2).count(), 2);
     assert!(set.with_ttl(Duration::ZERO).is_err());
 }
@@ -186,6 +186,6 @@ async fn work_under_a_large_set_stops_at_its_first_poll_after_a_suspend() {
 async fn a_number_of_permits_replaces_the_one_before() {
     let semaphore = Locks::new(Memory::new()).unwrap().semaphore("pool", 6).unwrap();
     let five = semaphore.permits(2).unwrap().with_ttl(HOUR).unwrap().permits(5).unwrap();
-    let _guards = [five.acquire().await.unwrap(), semaphore.try_acquire().await.unwrap().unwrap()];
-    assert!(semaphore.try_acquire().await.unwrap().is_none());
+    let _guards = [five.acquire().await.unwrap(), semaphore.try_acquire().await.unwrap()];
+    assert!(semaphore.try_acquire().await.unwrap_err().is_busy());
 }

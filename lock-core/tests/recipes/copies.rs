@@ -45,7 +45,7 @@ impl Change {
     async fn apply(self, job: &Lock) -> usize {
         sleep(secs(1)).await;
         match self {
-            Self::Failure => drop(due(job, &today()).await.fail(Outcome::TimedOut).await.unwrap()),
+            Self::Failure => due(job, &today()).await.fail(Outcome::TimedOut).await.unwrap(),
             Self::Success => due(job, &today().again()).await.complete().await.unwrap(),
             Self::Key => due(job, &Slot::key("v1").unwrap()).await.complete().await.unwrap(),
             Self::Pause => drop(job.pause(None).await.unwrap()),
@@ -79,7 +79,7 @@ async fn a_copy_brings_each_change_forward_and_undoes_none() {
         let (changed, other) = (number % 2, 1 - number % 2);
         let (records, expected) = (change.apply(&jobs[changed]).await, view(&jobs[changed]).await);
         for (from, to, records) in [(other, changed, 0), (changed, other, records), (changed, other, 0)] {
-            let copied = jobs[from].copy_to(&clients[to], HOUR).await.unwrap().unwrap();
+            let copied = jobs[from].copy_to(&clients[to], HOUR).await.unwrap();
             assert_eq!(
                 (copied.records, &view(&jobs[to]).await),
                 (records, &expected),
@@ -98,7 +98,7 @@ async fn a_later_run_for_an_earlier_slot_on_the_source_does_not_undo_the_slot_of
     sleep(secs(1)).await;
     let (job, yesterday) = (source.lock("report").unwrap(), Slot::between(at(0) - secs(DAY), at(0)).unwrap());
     due(&job, &yesterday).await.complete().await.unwrap();
-    job.copy_to(&target, HOUR).await.unwrap().unwrap();
+    job.copy_to(&target, HOUR).await.unwrap();
     assert!(is_done(&target, "report", &today()).await);
 }
 
@@ -112,7 +112,7 @@ async fn a_copy_raises_the_tokens_of_the_target_if_it_can() {
         for _ in 0..9 {
             job.acquire().await.unwrap().release().await.unwrap();
         }
-        let copied = job.copy_to(&target, HOUR).await.map_err(|error| error.kind()).map(Option::unwrap);
+        let copied = job.copy_to(&target, HOUR).await.map_err(|error| error.kind());
         let expected = if refusal == Some(ErrorKind::Denied) {
             Err(ErrorKind::Denied)
         } else {
@@ -133,7 +133,7 @@ async fn a_killed_run_stays_abandoned_on_a_target_that_issues_its_token_again() 
     for _ in 0..9 {
         drop(due(&job, &today()).await);
     }
-    let source_token = job.copy_to(&target, HOUR).await.unwrap().unwrap().source_token;
+    let source_token = job.copy_to(&target, HOUR).await.unwrap().source_token;
     let job = target.lock("report").unwrap();
     let running = due(&job, &today()).await;
     assert!(running.fencing_token() < source_token);
@@ -148,7 +148,7 @@ async fn nothing_is_copied_while_either_lock_is_busy() {
     Change::Success.apply(&job).await;
     for locks in &clients {
         let _busy = locks.lock("report").unwrap().acquire().await.unwrap();
-        assert_eq!(job.copy_to(&clients[1], secs(5)).await.unwrap(), None);
+        assert!(job.copy_to(&clients[1], secs(5)).await.unwrap_err().is_busy());
         assert!(!is_done(&clients[1], "report", &today()).await);
     }
 }
@@ -163,7 +163,7 @@ async fn a_copy_includes_a_key_that_was_completed_while_it_waited_for_the_lock()
         let Once::Due(run) = job.begin(guard, &slot).await.unwrap() else { panic!("the job is not due") };
         run.complete().await.unwrap();
     };
-    tokio::join!(job.copy_to(&target, HOUR), run).0.unwrap().unwrap();
+    tokio::join!(job.copy_to(&target, HOUR), run).0.unwrap();
     assert!(is_done(&target, "report", &slot).await);
 }
 
@@ -181,7 +181,7 @@ async fn a_copier_scans_again_only_for_a_job_that_has_run_since_its_scan() {
     let copier = source.copier(&names).await.unwrap();
     due(&source.lock("busy").unwrap(), &after).await.complete().await.unwrap();
     for (name, scans) in names.iter().zip([1, 1, 2]) {
-        copier.copy(name, &target, HOUR).await.unwrap().unwrap();
+        copier.copy(name, &target, HOUR).await.unwrap();
         assert_eq!(from.state().scans, scans);
         for (slot, expected) in [(&today(), true), (&before, true), (&after, scans == 2)] {
             assert_eq!(is_done(&target, name.as_str(), slot).await, expected, "{name}: {slot:?}");
@@ -196,7 +196,7 @@ async fn copies_list_only_the_jobs_that_the_source_lists() {
     for (name, slot) in [("migration", slot.clone()), ("orders/42", slot.unlisted())] {
         due(&servers[0].lock(name).unwrap(), &slot).await.complete().await.unwrap();
         for pair in servers.windows(2) {
-            pair[0].lock(name).unwrap().copy_to(&pair[1], HOUR).await.unwrap().unwrap();
+            pair[0].lock(name).unwrap().copy_to(&pair[1], HOUR).await.unwrap();
             assert!(pair[1].lock(name).unwrap().completion(&slot).await.unwrap().is_some());
             assert_eq!(pair[1].jobs().await.unwrap(), ["migration".parse().unwrap()]);
         }
@@ -212,7 +212,7 @@ async fn a_repeated_copy_keeps_the_record_that_has_changed_and_reports_a_conflic
     let copied = async || String::from_utf8(target.read_record().await.unwrap().unwrap().value).unwrap();
     for (lock, value) in [(&source, "line 5000"), (&source, "line 9000"), (&target, "line 9500")] {
         write(lock, value).await;
-        source.copy_to(&to, HOUR).await.unwrap().unwrap();
+        source.copy_to(&to, HOUR).await.unwrap();
         assert_eq!(copied().await, value);
     }
     write(&source, "line 9100").await;
@@ -223,7 +223,7 @@ async fn a_repeated_copy_keeps_the_record_that_has_changed_and_reports_a_conflic
     assert!(target.completion(&slot).await.unwrap().is_some(), "the job is copied all the same");
     for value in ["line 9500", "line 9900"] {
         write(&source, value).await;
-        source.copy_to(&to, HOUR).await.unwrap().unwrap();
+        source.copy_to(&to, HOUR).await.unwrap();
         assert_eq!(copied().await, value);
     }
 }

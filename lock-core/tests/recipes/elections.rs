@@ -1,7 +1,7 @@
 //! Tests what the followers of an election see.
 
 use lock_core::{
-    Ended, ErrorKind, Loss, Result,
+    ErrorKind, Loss, Result,
     recipes::{Election, Leader},
     state::Record,
 };
@@ -30,7 +30,7 @@ fn address(leader: Result<Option<Leader>>) -> Option<String> {
 async fn the_address_of_a_former_leader_is_not_taken_for_that_of_the_next_holder() {
     let world = World::new();
     let ((election, _), locks) = (candidate(&world), world.client().0);
-    assert_eq!(election.campaign("one").await.unwrap().resign().await.unwrap(), Ended::Released);
+    election.campaign("one").await.unwrap().resign().await.unwrap();
     let guard = locks.lock("x").unwrap().acquire().await.unwrap();
     assert_eq!(election.leader().await.unwrap(), None);
     let leadership = election.lead(guard, "two").await.unwrap();
@@ -60,7 +60,7 @@ async fn a_deposed_leader_can_neither_move_the_address_nor_end_the_next_term() {
     let _leadership = second.campaign("two").await.unwrap();
     assert_eq!(deposed.proclaim("moved").await.unwrap_err().kind(), ErrorKind::Lost);
     sleep(2 * TTL).await;
-    assert_eq!(deposed.resign().await.unwrap(), Ended::Lost(Loss::Revoked));
+    assert_eq!(deposed.resign().await.unwrap_err().loss(), Some(Loss::Revoked));
     assert_eq!(address(first.leader().await).unwrap(), "two");
 }
 

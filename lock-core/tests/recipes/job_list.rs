@@ -127,7 +127,7 @@ async fn a_job_enters_and_leaves_the_page_in_which_other_releases_look_for_it() 
 
         // A copy's history does not say that the job is listed, so a second copy must look into the list.
         write(&server, (&long_name(0), "runs"), "polylock-runs 1\nsince 1").await;
-        job.copy_to(&target, secs(1)).await.unwrap().unwrap();
+        job.copy_to(&target, secs(1)).await.unwrap();
         assert!(is_listed(&target, &long_name(0)).await);
 
         let guard = job.acquire().await.unwrap();

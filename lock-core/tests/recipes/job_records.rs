@@ -56,7 +56,7 @@ fn runs_survive_encoding(seeds: Seeds) {
             let job = due(&lock, &slot).await;
             match outcome {
                 Outcome::Done => job.complete().await.unwrap(),
-                outcome => drop(job.fail(outcome).await.unwrap()),
+                outcome => job.fail(outcome).await.unwrap(),
             }
             let run = lock.history().await.unwrap().runs.remove(0);
             assert_eq!((run.key, &*run.by, run.outcome), (Some(key), &*claim.label, outcome));
@@ -145,7 +145,7 @@ async fn use_in_every_way(locks: &Locks, job: &Lock, slot: &Slot) {
     drop(job.dry_run(slot).await.map(|verdict| verdict.to_string()));
     drop((job.ticker(&schedule()).dry_run().await, locks.jobs().await));
     drop(job.copy_to(&World::new().client().0, secs(1)).await);
-    if let Ok(Some(Once::Due(run))) = job.once_with(slot, Some(secs(1)), |_| job.try_acquire()).await {
+    if let Ok(Once::Due(run)) = job.once_with(slot, Some(secs(1)), |_| job.try_acquire()).await {
         drop(run.fail(Outcome::Failed(Some(1))).await);
     }
     drop((job.resume().await, job.history().await));

@@ -42,11 +42,11 @@ async fn a_job_that_was_not_interrupted_waits_for_the_list_after_it_has_recorded
         let end = async {
             match outcome {
                 Outcome::Done => job.complete().await.unwrap(),
-                outcome => drop(job.fail(outcome).await.unwrap()),
+                outcome => job.fail(outcome).await.unwrap(),
             }
         };
         tokio::join!(end, async {
-            let _free = lock.acquire_within(Duration::from_millis(1)).await.unwrap().unwrap();
+            let _free = lock.acquire_within(Duration::from_millis(1)).await.unwrap();
             assert_eq!(outcomes(&lock).await[0], outcome);
         });
         assert_eq!(began.elapsed().as_secs(), seconds);

@@ -3,8 +3,8 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use lock_core::{
-    Locks,
-    recipes::{Election, Outcome, Schedule},
+    ErrorKind, Locks,
+    recipes::{Attempt, Election, Leadership, Outcome, Schedule},
 };
 use tokio::time::{sleep, timeout};
 
@@ -131,6 +131,89 @@ async fn report(to: &str) -> Result<(), Box<dyn std::error::Error>> {
     tokio::task::yield_now().await;
     assert_eq!(to, "team");
     Ok(())
+}
+
+fn election(locks: &Locks) -> Election {
+    Election::new(locks.lock("scheduler").unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_campaigns_again_however_its_term_ends_and_resigns_when_it_is_stopped() {
+    let (world, (log, _default)) = (World::new(), Log::start(tracing::Level::ERROR));
+    let (locks, _) = world.client();
+    let (election, lock) = (election(&locks), locks.lock("scheduler").unwrap());
+    let work = async |term: &Leadership| match term.fencing_token().value() {
+        1 => panic!("a bug in the work"),
+        2 => Err("the disk is full"),
+        3 => Ok(()),
+        4 => {
+            lock.evict().await.unwrap();
+            pending().await
+        }
+        _ => pending().await,
+    };
+    let stop = async {
+        sleep(MINUTE).await;
+        let leader = election.leader().await.unwrap().unwrap();
+        assert_eq!((leader.address.as_str(), leader.token.value()), ("here", 5));
+    };
+    election.run("here", stop, work).await.unwrap();
+    assert!(lock.status().await.unwrap().holders.is_empty());
+    assert!(["a bug in the work", "the disk is full"].iter().all(|text| log.text().contains(text)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stops_working_during_an_outage_and_leads_again_after_it() {
+    for injection in [Injection::Refuse, Injection::HangBefore, Injection::Deny] {
+        let (locks, script) = World::new().client();
+        let (election, terms) = (election(&locks), Arc::new(()));
+        let in_task = Arc::downgrade(&terms);
+        let work = async move |_: &Leadership| {
+            let _working = in_task.upgrade();
+            pending::<lock_core::Result<()>>().await
+        };
+        let task = tokio::spawn(async move { election.run("here", pending::<()>(), work).await });
+        let is_working_after = async |time| {
+            sleep(time).await;
+            Arc::strong_count(&terms) == 2
+        };
+        assert!(is_working_after(MINUTE).await);
+        cut_off(&script, injection);
+        assert!(!is_working_after(OUTAGE).await);
+        script.heal();
+        assert!(is_working_after(MINUTE).await);
+        locks.close(MINUTE).await;
+        assert_eq!(task.await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_waits_for_a_server_that_is_down_but_not_for_one_that_refuses_it() {
+    for (injection, expected) in [(Injection::Refuse, Ok(())), (Injection::Deny, Err(ErrorKind::Denied))] {
+        let ((locks, script), to) = (World::new().client(), "team".to_owned());
+        cut_off(&script, injection);
+        let task = tokio::spawn(async move {
+            election(&locks).run("here", sleep(OUTAGE), async |_| report(&to).await).await
+        });
+        assert_eq!(task.await.unwrap().map_err(|error| error.kind()), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_acts_as_the_guard_until_its_run_ends() {
+    let world = World::new();
+    let (lock, _) = Calendar::new(&world).replica(&world);
+    let mut kept = None;
+    sleep(MINUTE / 2).await;
+    let work = async |attempt: Attempt| {
+        attempt.write_record("line 5000").await?;
+        assert_eq!(lock.acquire().await.unwrap_err().kind(), ErrorKind::Deadlock);
+        kept = Some(attempt);
+        Ok::<_, lock_core::Error>(())
+    };
+    lock.repeat_mut(&every_minute(), sleep(MINUTE), work).await.unwrap();
+    assert_eq!(lock.read_record().await.unwrap().unwrap().value, b"line 5000");
+    assert!(!kept.as_ref().unwrap().is_held() && lock.try_acquire().await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,6 +20,7 @@ mod loops;
 mod overlaps;
 mod repeat_model;
 mod schedules;
+mod scopes;
 mod server;
 mod sets;
 #[path = "../support/mod.rs"]

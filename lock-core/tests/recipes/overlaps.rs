@@ -88,7 +88,7 @@ impl Actor {
             }
             CopyJob => {
                 let copier = locks.copier(&[job.name().clone()]).await.unwrap();
-                copier.copy(job.name(), target, secs(1)).await.unwrap().unwrap();
+                copier.copy(job.name(), target, secs(1)).await.unwrap();
                 view(target).await
             }
             ReadHistory => runs(job).await,

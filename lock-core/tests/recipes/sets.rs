@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lock_core::{
+    __private::unless_busy,
     ErrorKind, Guard, Locks, Loss, Name, Result,
     recipes::{AnyLock, GuardSet, LockSet},
 };
@@ -29,16 +30,16 @@ impl Way {
     async fn all(self, set: &LockSet) -> Result<Option<GuardSet>> {
         match self {
             Self::Acquire => set.acquire().await.map(Some),
-            Self::Within(timeout) => set.acquire_within(timeout).await,
-            Self::Try => set.try_acquire().await,
+            Self::Within(timeout) => unless_busy(set.acquire_within(timeout).await),
+            Self::Try => unless_busy(set.try_acquire().await),
         }
     }
 
     async fn any(self, any: &AnyLock) -> Result<Option<Guard>> {
         match self {
             Self::Acquire => any.acquire().await.map(Some),
-            Self::Within(timeout) => any.acquire_within(timeout).await,
-            Self::Try => any.try_acquire().await,
+            Self::Within(timeout) => unless_busy(any.acquire_within(timeout).await),
+            Self::Try => unless_busy(any.try_acquire().await),
         }
     }
 }
@@ -104,7 +105,7 @@ async fn the_timeout_of_a_set_covers_all_of_its_locks_and_its_new_starts() {
             tokio::spawn(async move { (sleep(secs(seconds)).await, drop(guard)) });
         }
         let began = Instant::now();
-        let set = locks.lock_all(NAMES).unwrap().acquire_within(secs(10)).await.unwrap();
+        let set = unless_busy(locks.lock_all(NAMES).unwrap().acquire_within(secs(10)).await).unwrap();
         assert_eq!((set.is_some(), began.elapsed().as_secs()), (result, freed_after.min(10)));
     }
 }
@@ -118,7 +119,7 @@ async fn a_set_whose_first_lock_always_ends_too_early_gives_up_at_its_timeout() 
         script.next(RequestKind::Acquire, Injection::Pass);
     }
     let (set, began) = (locks.lock_all(["a", "b"]).unwrap(), Instant::now());
-    assert!(set.acquire_within(millis(2900)).await.unwrap().is_none());
+    assert!(set.acquire_within(millis(2900)).await.unwrap_err().is_busy());
     assert_eq!(began.elapsed(), millis(2900));
 }
 
@@ -198,7 +199,7 @@ async fn a_pool_waits_until_its_timeout_with_or_without_the_gate() {
         let _first = is_behind_a_waiter.then(|| tokio::spawn(async move { first.acquire().await }));
         sleep(millis(1)).await;
         let began = Instant::now() - millis(1);
-        let guard = any.acquire_within(secs(10)).await.unwrap();
+        let guard = unless_busy(any.acquire_within(secs(10)).await).unwrap();
         assert_eq!((guard.is_some(), began.elapsed().as_secs()), (freed_after < 10, freed_after.min(10)));
     }
 }
@@ -210,7 +211,7 @@ async fn the_tasks_of_a_scope_share_a_lock_that_they_wait_for_while_other_names_
     let (clone, held) = (scope.clone(), scope.acquire("held").await.unwrap());
     let later = async {
         for number in 0..20 {
-            scope.acquire(number.to_string()).await.unwrap();
+            drop(scope.acquire(number.to_string()).await.unwrap());
         }
         drop(busy);
         [clone.acquire("a").await.unwrap(), clone.acquire("held").await.unwrap()]

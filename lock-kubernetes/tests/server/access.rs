@@ -93,7 +93,7 @@ async fn a_waiter_that_may_not_watch_gets_the_lock() {
         lock_conformance::support::until("a second try", || locks.statistics().acquire.requests >= 2).await;
         holder.release(&first).await.unwrap();
     };
-    assert!(tokio::join!(lock.acquire_within(2 * TIMEOUT), release).0.unwrap().is_some());
+    assert!(tokio::join!(lock.acquire_within(2 * TIMEOUT), release).0.is_ok());
 }
 
 #[tokio::test]

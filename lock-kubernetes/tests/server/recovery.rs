@@ -86,7 +86,7 @@ const AUTHORITY: &str = "/clusters/0/cluster/certificate-authority";
 
 async fn acquires(backend: KubernetesBackend) {
     let lock = Locks::new(backend).unwrap().lock("a").unwrap();
-    assert!(lock.acquire_within(TIMEOUT).await.unwrap().is_some());
+    assert!(lock.acquire_within(TIMEOUT).await.is_ok());
 }
 
 #[tokio::test]

@@ -58,7 +58,7 @@ async fn connecting_and_a_try_succeed_although_every_other_request_is_throttled(
     let (server, requests) = (namespace(), AtomicUsize::new(0));
     let rule = move |_: &str| requests.fetch_add(1, SeqCst).is_multiple_of(2).then(|| too_many_requests(1));
     let lock = connect(&server, rule).await.unwrap().lock("a").unwrap();
-    let _guard = lock.try_acquire().await.unwrap().unwrap();
+    let _guard = lock.try_acquire().await.unwrap();
     assert_eq!(lock.status().await.unwrap().holders.len(), 1);
 }
 

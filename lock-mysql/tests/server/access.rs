@@ -395,7 +395,7 @@ async fn no_password_is_shown_by_debug_errors_or_logs(kind: Kind) {
                 shown += &format!("{backend:?}\n");
                 let locks = Locks::new(backend).unwrap();
                 let guard = locks.lock("a").unwrap().acquire().await.unwrap();
-                assert!(locks.lock("a").unwrap().try_acquire().await.unwrap().is_none());
+                assert!(locks.lock("a").unwrap().try_acquire().await.unwrap_err().is_busy());
                 shown += &format!("{guard:?}\n");
                 shown += &format!("{:?}\n", guard.release().await);
                 shown += &format!("{:?}\n", locks.statistics());

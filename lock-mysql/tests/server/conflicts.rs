@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_core::{
-    Ended, Locks, Options,
+    Locks, Options,
     backend::{Backend, RecordWrite, Release, Renewal, Shares, Written},
     state::RecordVersion,
 };
@@ -248,6 +248,6 @@ async fn a_guard_whose_row_is_locked_for_a_while_is_released(kind: Kind) {
     until("a failed release", || locks.statistics().release.errors > 0).await;
     assert!(!releasing.is_finished());
     row_lock.release();
-    assert_eq!(timeout(TIMEOUT, releasing).await.unwrap().unwrap().unwrap(), Ended::Released);
+    timeout(TIMEOUT, releasing).await.unwrap().unwrap().unwrap();
     held_eventually(&server.backend().await, &claim("a")).await;
 }

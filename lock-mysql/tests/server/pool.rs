@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use lock_core::{
-    Ended, Locks,
+    Locks,
     backend::{Backend, Claim, Release, Renewal},
 };
 use lock_mysql::MysqlBackend;
@@ -103,10 +103,10 @@ async fn holders_and_waiting_tasks_share_a_small_pool(kind: Kind) {
     until("all tasks wait", || locks.statistics().waiting == 20).await;
     assert!(guards.iter().all(|guard| guard.is_held()));
     for released in join_all(guards.into_iter().map(|guard| guard.release())).await {
-        assert_eq!(released.unwrap(), Ended::Released);
+        released.unwrap();
     }
     for released in timeout(TIMEOUT, waiters.join_all()).await.expect("all tasks get their locks") {
-        assert_eq!(released.unwrap(), Ended::Released);
+        released.unwrap();
     }
     let counts = locks.statistics();
     let lost = (counts.lost, counts.abandoned);

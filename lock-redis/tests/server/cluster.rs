@@ -8,7 +8,8 @@ use lock_conformance::{
     support::{TIMEOUT, busy, held, held_eventually, until_answered},
 };
 use lock_core::{
-    Ended, Locks, Name, Options,
+    __private::unless_busy,
+    Locks, Name, Options,
     backend::{Attempt, Backend, Claim, Owner, Release, Renewal, Shares, Url},
 };
 use lock_redis::{RedisBackend, RedisOptions};
@@ -123,7 +124,7 @@ async fn locks_stay_held_while_they_move() {
         assert_eq!(names, guards.len(), "locks are missing");
     }
     for guard in guards {
-        assert_eq!(guard.release().await.unwrap(), Ended::Released);
+        guard.release().await.unwrap();
     }
 }
 
@@ -171,7 +172,7 @@ async fn tries_on_a_primary_that_is_down_need_no_release() {
     replica.act(ServerAction::Kill).unwrap();
     primary.act(ServerAction::Kill).unwrap();
     for name in names {
-        assert!(locks.lock(name).unwrap().try_acquire().await.unwrap_err().is_transient());
+        assert!(unless_busy(locks.lock(name).unwrap().try_acquire().await).unwrap_err().is_transient());
     }
     // Allow one pending release, because the first request may be sent before the client notices the closed connection.
     let statistics = locks.statistics();

@@ -124,7 +124,7 @@ async fn a_waiter_behind_a_dead_one_asks_when_the_holders_lease_ends() {
     drop(dead);
     let locks = Locks::with_options(alive, Options::default().with_ttl(Duration::from_secs(60))).unwrap();
     // The waiter's regular refresh of its queue entry would come only after twice this timeout.
-    let guard = locks.lock("a").unwrap().acquire_within(Duration::from_secs(10)).await.unwrap();
+    let guard = locks.lock("a").unwrap().acquire_within(Duration::from_secs(10)).await;
     guard.expect("handed over").release().await.unwrap();
     assert_eq!(entries(&server).len(), 1, "the dead claim was skipped, and keeps its entry");
 }

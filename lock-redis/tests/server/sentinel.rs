@@ -63,7 +63,7 @@ async fn a_planned_failover_keeps_locks_and_waiters() {
     servers.failover().unwrap();
     until("the holder renews its lock", || holder.statistics().renewals > renewals).await;
     assert!(guard.is_held());
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
     let next = waiting.await.unwrap().unwrap();
     assert!(next.fencing_token() > token);
     let value = ask(new, "GET polylock:{a}");
@@ -108,7 +108,7 @@ async fn a_killed_primary_is_replaced_and_returns_as_a_replica() {
     let is_replica = || old.command(&["ROLE"]).is_ok_and(|role| role.starts_with("slave"));
     until("the old primary is a replica", is_replica).await;
     assert!(guard.is_held());
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
     assert!(waiting.await.unwrap().unwrap().fencing_token() > token);
 }
 

@@ -58,7 +58,7 @@ async fn a_waiter_outlives_a_missing_and_a_wrong_secret_key_without_flooding_the
         lock_conformance::support::until("a third try", || locks.statistics().acquire.requests >= 3).await;
         fs::write(&file, Minio::SECRET_KEY).unwrap();
     };
-    assert!(tokio::join!(lock.acquire_within(TIMEOUT), correct).0.unwrap().is_some());
+    assert!(tokio::join!(lock.acquire_within(TIMEOUT), correct).0.is_ok());
 }
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn a_client_outlives_the_renewal_of_the_authority() {
 
     fs::copy(new.file("ca.pem"), &ca).unwrap();
     let lock = Locks::new(backend).unwrap().lock("a").unwrap();
-    assert!(lock.acquire_within(TIMEOUT).await.unwrap().is_some());
+    assert!(lock.acquire_within(TIMEOUT).await.is_ok());
 }
 
 /// The store refuses every write of the lock, but follows each of its answers with one that reports a success.

@@ -33,7 +33,7 @@ async fn a_try_and_a_job_succeed_although_every_other_request_is_throttled() {
         let backend = connect(&server.url(Some(relay(server.wire().unwrap(), rule)))).await.unwrap();
         let options = Options::default().with_ttl(LONG).with_request_timeout(Duration::from_secs(60));
         let lock = Locks::with_options(backend, options).unwrap().lock(code).unwrap();
-        let (guard, slot) = (lock.try_acquire().await.unwrap().unwrap(), Slot::key("v1").unwrap());
+        let (guard, slot) = (lock.try_acquire().await.unwrap(), Slot::key("v1").unwrap());
         let Once::Due(job) = guard.begin(&slot).await.unwrap() else { panic!("not due") };
         job.complete().await.unwrap();
         assert!(lock.completion(&slot).await.unwrap().is_some(), "{code}");
@@ -94,7 +94,7 @@ async fn a_try_is_still_repeated_once_while_throttling_lasts() {
     refusals.store(6, SeqCst);
     assert_says(&lock.try_acquire().await.unwrap_err(), ErrorKind::Unavailable, "SlowDown");
     assert_eq!(refusals.load(SeqCst), 1);
-    assert!(lock.try_acquire().await.unwrap().is_some());
+    assert!(lock.try_acquire().await.is_ok());
 }
 
 /// A try with a short timeout has no time for the one long pause, and must not fail at once instead.

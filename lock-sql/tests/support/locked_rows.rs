@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lock_conformance::support::{TIMEOUT, until};
-use lock_core::{Ended, Guard, Lock, Locks, Options, backend::Backend};
+use lock_core::{__private::unless_busy, Guard, Lock, Locks, Options, backend::Backend};
 use tokio::{task::JoinSet, time::timeout};
 
 /// `lock_rows` locks the rows of all locks whose names begin with `locked`. Its transaction ends when `unlock` is
@@ -43,16 +43,16 @@ pub(crate) async fn locked_rows_cost_no_other_lock<T>(
     let mut blocked = JoinSet::new();
     for (guard, lock) in written.into_iter().zip(named("locked/acquired")) {
         blocked.spawn(async move { guard.write_record("never").await.is_err() });
-        blocked.spawn(async move { lock.acquire_within(Duration::from_secs(8)).await.is_err() });
+        blocked.spawn(async move { unless_busy(lock.acquire_within(Duration::from_secs(8)).await).is_err() });
     }
     until("a request for a locked row has failed", || locks.statistics().acquire.errors > 0).await;
     let new = locks.lock("new").unwrap();
     let work = async {
         while let Some(has_failed) = blocked.join_next().await {
             assert!(has_failed.unwrap());
-            let guard = new.acquire_within(Duration::from_secs(3)).await.unwrap().unwrap();
+            let guard = new.acquire_within(Duration::from_secs(3)).await.unwrap();
             guard.write_record("done").await.unwrap();
-            assert_eq!(guard.release().await.unwrap(), Ended::Released);
+            guard.release().await.unwrap();
         }
     };
     timeout(2 * TIMEOUT, work).await.unwrap();
@@ -60,7 +60,7 @@ pub(crate) async fn locked_rows_cost_no_other_lock<T>(
     until("more renewals", || locks.statistics().renewals >= renewals || !others.iter().all(Guard::is_held))
         .await;
     assert_eq!(others.iter().filter(|guard| !guard.is_held()).count(), 0, "other locks are lost");
-    let error = named("locked/acquired")[0].try_acquire().await.unwrap_err();
+    let error = unless_busy(named("locked/acquired")[0].try_acquire().await).unwrap_err();
     assert!(error.is_transient() && error.to_string().contains("another transaction"), "{error}");
 
     unlock(transaction).await;

@@ -373,7 +373,7 @@ async fn waiters_that_give_up_leave_no_watches() {
     let locks = Locks::with_options(client, options).unwrap();
     let lock = locks.lock("a").unwrap();
     for _ in 0..100 {
-        assert!(lock.acquire_within(Duration::from_millis(2)).await.unwrap().is_none());
+        assert!(lock.acquire_within(Duration::from_millis(2)).await.unwrap_err().is_busy());
     }
     let few = async {
         while server.watches() > 2 {

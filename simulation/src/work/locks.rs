@@ -67,8 +67,8 @@ fn part_of(process: &Process, lock: Lock) -> (Lock, Shares) {
 async fn ask(process: &Process, lock: &Lock) -> Option<Guard> {
     let timeout = up_to(one_of(&[Duration::from_millis(10), process.world.plan.ttl]));
     match fastrand::u8(..6) {
-        0 => lock.try_acquire().await.ok()?,
-        1 => lock.acquire_within(timeout).await.ok()?,
+        0 => lock.try_acquire().await.ok(),
+        1 => lock.acquire_within(timeout).await.ok(),
         2 => tokio::select! {
             guard = lock.acquire() => guard.ok(),
             () = process.sleep(timeout) => None,
@@ -86,7 +86,7 @@ pub(super) async fn take_sets(process: Arc<Process>) {
         let guards = if one_in(2) {
             served(&process, &names[0], set.acquire()).await
         } else {
-            set.acquire_within(up_to(plan.ttl)).await.ok().flatten()
+            set.acquire_within(up_to(plan.ttl)).await.ok()
         };
         if let Some(guards) = guards {
             let world = &process.world;
@@ -115,7 +115,7 @@ pub(super) async fn take_any(process: Arc<Process>) {
             .lock_any(["any/0", other.name().as_str()])
             .expect("the simulation's names are valid");
         let guard = match fastrand::u8(..4) {
-            0 => any.acquire_within(up_to(plan.ttl)).await.ok().flatten(),
+            0 => any.acquire_within(up_to(plan.ttl)).await.ok(),
             1 => tokio::select! {
                 guard = any.acquire() => guard.ok(),
                 () = process.sleep(up_to(plan.ttl)) => None,

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use lock_core::Options;
+use lock_core::{__private::unless_busy, Options};
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
     time::{sleep, timeout},
@@ -181,7 +181,7 @@ async fn a_holder_connects_and_reconnects_while_lookups_are_slow(test: Test) -> 
     // If the release needs a new connection, the call can time out before the lookup ends. The lock must still become
     // free well before the end of its lease.
     let (other, released) = (test.long_lease_client().await?, holder.release().await);
-    let next = other.lock(&name).acquire_within(Options::default().ttl / 3).await?;
+    let next = unless_busy(other.lock(&name).acquire_within(Options::default().ttl / 3).await)?;
     expect!(next.is_some() && !matches!(released, Ok(false)), "the release returned {released:?}");
     Ok(())
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use polylock::{Error, Guard, Lock, Locks, Result, backend::Finding};
+use lock_core::__private::unless_busy;
+use polylock::{Guard, Lock, Locks, Result, backend::Finding};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{clients::Clients, names, round::fault};
@@ -19,7 +20,7 @@ const PROMPT: Duration = Duration::from_secs(3);
 pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Result<Option<Finding>> {
     let (own, _guard) = names::acquire_own(first, clients.lease()).await?;
     let (name, limit, start) = (names::contended(&own), clients.time_limit(), Instant::now());
-    let holder = first.lock(&name)?.acquire_within(limit).await?.ok_or_else(Error::busy)?;
+    let holder = first.lock(&name)?.acquire_within(limit).await?;
     let (request, last_token) = (start.elapsed(), holder.fencing_token());
 
     let (lock, answers) = (second.lock(&name)?, second.statistics().acquire.answers);
@@ -62,7 +63,7 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
 /// cancelled waiter may still hold the lock briefly.
 async fn poll(lock: &Lock) -> Result<Guard> {
     loop {
-        if let Some(guard) = lock.try_acquire().await? {
+        if let Some(guard) = unless_busy(lock.try_acquire().await)? {
             return Ok(guard);
         }
         sleep(Duration::from_millis(50)).await;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use lock_core::__private::unless_busy;
 use polylock::{
     Error, ErrorKind, Guard, Lock, Locks, Result,
     backend::{Driver, Owner},
@@ -27,7 +28,7 @@ pub(super) async fn acquire_own(locks: &Locks, lease: Duration) -> Result<(Lock,
     while start.elapsed() < 2 * lease {
         for number in 0..OWN_LOCKS {
             let lock = locks.lock(format!("polylock-check/{number}"))?;
-            if let Some(guard) = lock.try_acquire().await? {
+            if let Some(guard) = unless_busy(lock.try_acquire().await)? {
                 return Ok((lock, guard));
             }
         }

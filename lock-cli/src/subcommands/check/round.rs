@@ -1,5 +1,6 @@
 //! One round of the race: all clients ask for a lock at the same time, and the result is verified.
 
+use lock_core::__private::unless_busy;
 use polylock::{Error, ErrorKind, FencingToken, Guard, Locks, Result, state::RecordVersion};
 use tokio::task::JoinSet;
 
@@ -87,7 +88,7 @@ impl Rounds {
         let mut attempts = JoinSet::new();
         for (client, locks) in clients.iter().enumerate().filter(|(client, _)| Some(*client) != resting) {
             let lock = locks.lock(name)?;
-            attempts.spawn(async move { (client, lock.try_acquire().await) });
+            attempts.spawn(async move { (client, unless_busy(lock.try_acquire().await)) });
         }
         let (mut winners, mut losers) = (Vec::new(), 0);
         for (client, answer) in attempts.join_all().await {

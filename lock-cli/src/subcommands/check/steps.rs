@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use polylock::{
-    Ended, Error, ErrorKind, Guard, Lock, Locks, Loss, Result,
+    Error, ErrorKind, Guard, Lock, Locks, Loss, Result,
     backend::{Backend, Claim, Finding, Renewal},
     guarantees::Scope,
 };
@@ -28,7 +28,7 @@ pub(super) async fn run(clients: &mut Clients, report: &mut Report) {
         } else {
             report.skip("status", "the backend cannot show who holds a lock");
         }
-        report.step("release", release(guard)).await;
+        report.step("release", guard.release()).await;
     }
     // Ask for the server's information even after a failed step, because the answer may name a missing permission.
     report.server = report.step("server info", locks.server_info()).await.unwrap_or_default();
@@ -119,13 +119,6 @@ async fn use_record(locks: &Locks, lock: &Lock, guard: &Guard, report: &mut Repo
 async fn find_holder(lock: &Lock, guard: &Guard) -> Result<()> {
     let is_listed = lock.status().await?.holders.iter().any(|holder| holder.owner == Some(guard.owner()));
     expect(is_listed, "the server does not list this process as the holder")
-}
-
-async fn release(guard: Guard) -> Result<()> {
-    match guard.release().await? {
-        Ended::Lost(loss) => Err(loss.into()),
-        _ => Ok(()),
-    }
 }
 
 fn expect(holds: bool, otherwise: &str) -> Result<()> {

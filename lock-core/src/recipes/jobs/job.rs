@@ -17,7 +17,7 @@ use super::{
     },
     verdict::Records,
 };
-use crate::{Ended, Guard, Lock, Result, engine::Stopwatch, events::EventKind, outcome::Outcome};
+use crate::{Error, Guard, Lock, Result, engine::Stopwatch, events::EventKind, outcome::Outcome};
 
 /// How long a process tries to record that it has lost the lock.
 const RECORD_LOSS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -159,13 +159,13 @@ impl Job {
     /// # Cancel safety
     ///
     /// If the future is dropped, the outcome may or may not have been recorded. The lock is released in the background.
-    pub async fn fail(mut self, outcome: Outcome) -> Result<Ended> {
+    pub async fn fail(mut self, outcome: Outcome) -> Result<()> {
         let listed = self.take_wait_for_list();
-        let ended = self.state.record_failure(self.guard, outcome).await?;
-        if outcome != Outcome::Interrupted {
+        let released = self.state.record_failure(self.guard, outcome).await;
+        if outcome != Outcome::Interrupted && released.as_ref().err().is_none_or(is_loss) {
             listed.await;
         }
-        Ok(ended)
+        released
     }
 
     /// Returns a future that waits until this job has been added to the list of jobs. After this call,
@@ -208,7 +208,7 @@ impl Job {
 }
 
 impl State {
-    async fn record_failure(&mut self, guard: Guard, outcome: Outcome) -> Result<Ended> {
+    async fn record_failure(&mut self, guard: Guard, outcome: Outcome) -> Result<()> {
         let (token, ended_at) = (guard.fencing_token(), now(&guard.lock.requests));
         // Record `Done` as a failure, because only `complete` may mark a job as done.
         let outcome = if outcome == Outcome::Done { Outcome::Failed(None) } else { outcome };
@@ -222,12 +222,18 @@ impl State {
             warn!(target: MESSAGES, name = %guard.name(), "attempt {attempt} for {time} did not complete the job; {next}");
         }
         let is_recorded = history.write(&guard).await;
-        let ended = guard.release().await?;
-        if let Some(lock) = self.lock.as_ref().filter(|_| !is_recorded && ended != Ended::Released) {
+        let released = guard.release().await;
+        if let Some(lock) =
+            self.lock.as_ref().filter(|_| !is_recorded && released.as_ref().is_err_and(is_loss))
+        {
             record_end(lock, token, outcome, ended_at, RECORD_LOSS_TIMEOUT).await;
         }
-        Ok(ended)
+        released
     }
+}
+
+fn is_loss(error: &Error) -> bool {
+    error.loss().is_some()
 }
 
 /// Returns log text that says whether and when the failed run will be retried.

@@ -1,6 +1,7 @@
 //! Tests when a failed job runs again.
 
 use super::*;
+use lock_core::__private::unless_busy;
 
 #[tokio::test(start_paused = true)]
 async fn retries_wait_longer_each_time_on_any_number_of_replicas() {
@@ -74,7 +75,10 @@ async fn a_start_with_a_timeout_waits_only_for_a_retry_within_it_and_notices_a_r
     let (calendar, locks) = replicas(1);
     let (lock, slot) = (&locks[0], Slot::key("v1").unwrap().with_retry_after(secs(1000)));
     let start = async |timeout| {
-        lock.once_with(&slot, Some(secs(timeout)), |left| lock.acquire_within(left.unwrap())).await.unwrap()
+        unless_busy(
+            lock.once_with(&slot, Some(secs(timeout)), |left| lock.acquire_within(left.unwrap())).await,
+        )
+        .unwrap()
     };
     let job = due(lock, &slot).await;
     assert!(start(5).await.is_none());
@@ -120,7 +124,7 @@ async fn long_keys_that_begin_alike_keep_their_own_retry_delays() {
     assert_eq!(locks[0].dry_run(&long_key(2)).await.unwrap(), retry_at(1020));
 
     // A copy has no tokens in its history, so both keys count from the latest failure.
-    locks[0].copy_to(&target, secs(1)).await.unwrap().unwrap();
+    locks[0].copy_to(&target, secs(1)).await.unwrap();
     for number in [1, 2] {
         assert_eq!(target.lock("report").unwrap().dry_run(&long_key(number)).await.unwrap(), retry_at(1020));
     }
@@ -134,7 +138,7 @@ async fn a_copied_long_key_keeps_its_retry_delay_beside_a_key_with_more_attempts
         calendar.sleep_to(second).await;
         due(&locks[0], &long_key(number)).await.fail(Outcome::Failed(None)).await.unwrap();
     }
-    locks[0].copy_to(&target, secs(1)).await.unwrap().unwrap();
+    locks[0].copy_to(&target, secs(1)).await.unwrap();
     let verdict = target.lock("report").unwrap().dry_run(&long_key(1)).await.unwrap();
     assert_eq!(verdict, Verdict::Skipped(Skip::RetryAt(at(2000))));
 }

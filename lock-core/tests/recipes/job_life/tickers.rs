@@ -111,10 +111,7 @@ async fn each_way_to_start_a_job_waits_for_its_lock_until_the_following_slot_end
         let acquire = |left: Option<_>| lock.acquire_within(left.unwrap());
         let is_due = match way {
             0 => matches!(lock.once(&slot).await.unwrap(), Once::Due(_)),
-            1 => matches!(
-                lock.once_with(&slot, Some(secs(HOUR)), acquire).await.unwrap().unwrap(),
-                Once::Due(_)
-            ),
+            1 => matches!(lock.once_with(&slot, Some(secs(HOUR)), acquire).await.unwrap(), Once::Due(_)),
             _ => ticker.start(&slot, &CancellationToken::new()).await.unwrap().is_some(),
         };
         assert_eq!((is_due, calendar.second()), (freed_at < 180, freed_at.min(180)), "way {way}");

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use lock_core::recipes::{self, DetachedJob, Once, Outcome, Schedule, Slot, Verdict};
+use lock_core::{
+    __private::unless_busy,
+    recipes::{self, DetachedJob, Once, Outcome, Schedule, Slot, Verdict},
+};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -135,7 +138,7 @@ impl Driver {
             match call {
                 Call::Once if !would_wait => lock.once(&slot).await.map(Some),
                 Call::Begin if !is_busy => lock.begin(lock.acquire().await?, &slot).await.map(Some),
-                _ => lock.once_with(&slot, Some(Duration::ZERO), |_| lock.try_acquire()).await,
+                _ => unless_busy(lock.once_with(&slot, Some(Duration::ZERO), |_| lock.try_acquire()).await),
             }
         };
         let mut job = None;
@@ -185,7 +188,9 @@ impl Driver {
                 (Handle::Detached(job), _) => job.end(outcome).await,
                 (Handle::Job(job), End::Complete) => job.complete().await.is_ok(),
                 (Handle::Job(job), End::Detach) => job.detach().await.map(|it| detached = Some(it)).is_ok(),
-                (Handle::Job(job), End::Fail(_)) => job.fail(outcome).await.is_ok(),
+                (Handle::Job(job), End::Fail(_)) => {
+                    job.fail(outcome).await.err().is_none_or(|error| error.loss().is_some())
+                }
             })
         };
         let succeeded = machine.suffer(fault, "report", call).await == Some(true);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use lock_core::{
+    __private::unless_busy,
     Lock, Locks,
     backend::{Clock, Mutex},
     memory::Memory,
@@ -107,7 +108,7 @@ impl Driver {
                 }
             }
             Event::Reset => {
-                if let Some(guard) = self.operator.try_acquire().await.unwrap() {
+                if let Some(guard) = unless_busy(self.operator.try_acquire().await).unwrap() {
                     let cleared = guard.reset_slots().await.unwrap();
                     shared.state.lock().timeline.resets.extend(cleared.map(|_| now));
                 }

@@ -11,7 +11,8 @@ use std::{
 
 use futures_util::future::join_all;
 use lock_core::{
-    Ended, FencingToken, Guard, Lock, Locks, Options,
+    __private::unless_busy,
+    FencingToken, Guard, Lock, Locks, Options,
     backend::{Attempt, Backend, Claim, RecordWrite, Release, Shares, Written},
     guarantees::Faults,
     state::RecordVersion,
@@ -139,7 +140,7 @@ impl Client {
         match how {
             How::Waits => self.lock.acquire().await.unwrap(),
             How::Tries => loop {
-                if let Some(guard) = self.lock.try_acquire().await.unwrap() {
+                if let Some(guard) = unless_busy(self.lock.try_acquire().await).unwrap() {
                     return guard;
                 }
             },
@@ -172,7 +173,7 @@ impl Exclusive {
         assert!(last < token, "{token:?} is not larger than {last:?}");
         client.count().await;
         self.inside.fetch_sub(1, Ordering::SeqCst);
-        assert_eq!(guard.release().await.unwrap(), Ended::Released);
+        guard.release().await.unwrap();
     }
 }
 

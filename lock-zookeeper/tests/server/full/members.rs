@@ -7,7 +7,7 @@ use lock_conformance::{
     support::{abandon, until_answered},
 };
 use lock_core::{
-    Ended, Guard, Locks, Options,
+    Guard, Locks, Options,
     backend::{Attempt, Backend, Claim, Owner, Renewal},
 };
 use lock_zookeeper::ZookeeperBackend;
@@ -73,7 +73,7 @@ async fn survives(ensemble: &Ensemble, member: usize, pause: bool) {
     }
     renewed(&holder, &guard).await;
     assert!(!waiting.is_finished(), "two clients hold the lock");
-    assert_eq!(guard.release().await.unwrap(), Ended::Released);
+    guard.release().await.unwrap();
     let next = timeout(TIMEOUT, waiting).await.unwrap().unwrap().unwrap();
     assert!(next.fencing_token() > token);
     if pause {

@@ -286,7 +286,7 @@ impl JobRunner {
         let Some(ScheduledJob { name, .. }) = fastrand::choice(self.jobs()) else { return };
         let (world, lock) = (&self.world, self.inspector.lock(&name));
         // Tokens taken at both ends of the pause reveal which runs began during the pause.
-        let token = async || Some(lock.acquire_within(world.plan.ttl).await.ok()??.fencing_token().value());
+        let token = async || Some(lock.acquire_within(world.plan.ttl).await.ok()?.fencing_token().value());
         world.check(lock.pause(None).await.is_ok(), &name, || "it cannot be paused".into());
         world.log(&name, || "it is paused".into());
         let now = || since_1970(self.inspector.machine.clock.wall_time()).as_secs();
@@ -306,7 +306,7 @@ impl JobRunner {
         sleep(up_to(self.world.plan.length / 2)).await;
         let Some(ScheduledJob { name, .. }) = fastrand::choice(self.jobs()) else { return };
         let lock = self.inspector.lock(&name);
-        if let Ok(Some(guard)) = lock.acquire_within(self.world.plan.ttl).await {
+        if let Ok(guard) = lock.acquire_within(self.world.plan.ttl).await {
             let was_listed = lock.forget(&guard).await;
             self.world.log(&name, || format!("it is forgotten: {was_listed:?}"));
         }

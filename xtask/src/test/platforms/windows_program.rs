@@ -17,7 +17,7 @@ async fn main() -> polylock::Result<()> {
     let guard = ours.acquire().await?;
     let token = guard.fencing_token();
     sleep(2 * ttl).await;
-    assert!(guard.is_held() && theirs.try_acquire().await?.is_none(), "the lock is renewed");
+    assert!(guard.is_held() && theirs.try_acquire().await.unwrap_err().is_busy(), "the lock is renewed");
     let (next, _) = tokio::try_join!(theirs.acquire(), guard.release())?;
     assert!(next.fencing_token() > token);
     next.release().await?;

@@ -63,7 +63,7 @@ impl Copier {
     /// # Cancel safety
     ///
     /// If the future is dropped, some of the records may have been copied.
-    pub async fn copy(&self, name: &Name, target: &Locks, timeout: Duration) -> Result<Option<Copied>> {
+    pub async fn copy(&self, name: &Name, target: &Locks, timeout: Duration) -> Result<Copied> {
         let lock = self.source.lock(name)?;
         let keys = async {
             match self.scanned.get(name) {

@@ -38,20 +38,20 @@ impl Lock {
     /// Copies this job's completions, history and pause to another server, so that no run is repeated when you move
     /// there. If the target supports it, this also raises the lock's fencing tokens above those of the source.
     ///
-    /// The copy holds the lock on both servers, and returns `None` if one of them stays busy for `timeout`. Copying
+    /// The copy holds the lock on both servers, and waits up to `timeout` for each. Copying
     /// again is safe: it never undoes a job's progress on the target, and it updates the lock's own
     /// [record](Guard::write_record) only if the record has changed on the source.
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`acquire`](Self::acquire), [`read_record`](Self::read_record) and
+    /// Returns the same errors as [`acquire_within`](Self::acquire_within), [`read_record`](Self::read_record) and
     /// [`Guard::write_record`]. Returns [`ErrorKind::ForeignData`] if the lock's own record has changed on both
     /// servers. Everything else has been copied in that case.
     ///
     /// # Cancel safety
     ///
     /// If the future is dropped, some of the records may have been copied.
-    pub async fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Option<Copied>> {
+    pub async fn copy_to(&self, target: &Locks, timeout: Duration) -> Result<Copied> {
         self.copy_with_keys(target, timeout, self.engine.record_keys(self.name())).await
     }
 
@@ -62,10 +62,10 @@ impl Lock {
         target: &Locks,
         timeout: Duration,
         keys: impl Future<Output = Result<Vec<String>>> + Send,
-    ) -> Result<Option<Copied>> {
+    ) -> Result<Copied> {
         let target = target.lock(self.name())?;
-        let Some(from) = self.acquire_within(timeout).await? else { return Ok(None) };
-        let Some(to) = target.acquire_above(from.fencing_token(), timeout).await? else { return Ok(None) };
+        let from = self.acquire_within(timeout).await?;
+        let to = target.acquire_above(from.fencing_token(), timeout).await?;
         let mut copied =
             Copied { records: 0, source_token: from.fencing_token(), target_token: to.fencing_token() };
         if self.engine.guarantees().records {
@@ -77,18 +77,18 @@ impl Lock {
         }
         to.release_or_warn().await;
         from.release_or_warn().await;
-        Ok(Some(copied))
+        Ok(copied)
     }
 
     /// Acquires the lock with a fencing token above `floor`, or with any token if the server cannot raise its tokens.
-    async fn acquire_above(&self, floor: FencingToken, timeout: Duration) -> Result<Option<Guard>> {
+    async fn acquire_above(&self, floor: FencingToken, timeout: Duration) -> Result<Guard> {
         let requests = &self.engine.requests;
         // Try several times, because a server may ignore the request to raise the token while another client holds the
         // lock.
         for _ in 0..3 {
             match self.acquire_within(timeout).await? {
-                Some(guard) if guard.fencing_token() <= floor => guard.release_or_warn().await,
-                other => return Ok(other),
+                guard if guard.fencing_token() <= floor => guard.release_or_warn().await,
+                guard => return Ok(guard),
             }
             let request = requests.backend().raise_token(self.name(), floor);
             match requests.ask("raising the token of", self.name(), request).await {
@@ -99,7 +99,7 @@ impl Lock {
                 raised => raised?,
             }
         }
-        Ok(None)
+        Err(Error::busy().during("raising the token of", self.name()))
     }
 
     async fn copy_records(&self, keys: Vec<String>, to: &Guard) -> Result<usize> {

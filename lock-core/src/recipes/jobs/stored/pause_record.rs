@@ -10,6 +10,7 @@ use tracing::debug;
 use super::{job_index, progress::CLOCK_SKEW};
 use crate::{
     Error, ErrorKind, Guard, Lock, Name, Result,
+    error::unless_busy,
     recipes::{
         jobs::time::wall_time::{WallTime, shown},
         stable_hash,
@@ -61,7 +62,7 @@ impl Lock {
     /// Rewrites the record of a long pause, so that it does not expire on the server.
     pub(crate) async fn keep_paused(&self, record: &PauseRecord, now: WallTime) {
         let refresh = async {
-            let Some(guard) = self.pause_lock()?.try_acquire().await? else { return Ok(()) };
+            let Some(guard) = unless_busy(self.pause_lock()?.try_acquire().await)? else { return Ok(()) };
             match PauseRecord::read_locked(&guard).await? {
                 Some(record) => PauseRecord { written: now, ..record }.write(guard).await,
                 None => Ok(()),

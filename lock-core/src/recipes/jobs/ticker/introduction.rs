@@ -7,6 +7,7 @@ use tracing::warn;
 use super::Ticker;
 use crate::{
     Result,
+    error::unless_busy,
     recipes::jobs::{
         MESSAGES,
         stored::{history_record::HistoryRecord, progress::Progress},
@@ -34,7 +35,7 @@ impl Ticker {
             if let Some(since) = history.rule_since(slot, &progress) {
                 return Ok(since);
             }
-            let Some(guard) = self.lock.acquire_within(LOCK_WAIT).await? else { continue };
+            let Some(guard) = unless_busy(self.lock.acquire_within(LOCK_WAIT).await)? else { continue };
             let progress = Progress::of(guard.lock.read_record(TIMED).await?)?;
             let mut history = HistoryRecord::of(guard.lock.read_record(HistoryRecord::KEY).await?)?;
             let recorded = history.rule_since(slot, &progress);
