@@ -11,8 +11,8 @@
 use std::{error::Error, io, time::Duration};
 
 use axum::{Router, extract::State, routing::get};
-use polylock::{ErrorKind, FencingToken, Options, recipes::Election};
-use tokio::{net::TcpListener, task::JoinSet};
+use polylock::{FencingToken, Options, recipes::Election};
+use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -59,7 +59,16 @@ impl Replica {
                 println!("the server has failed: {error}");
             }
         });
-        let lead = tokio::spawn(lead(election, address.clone(), background_work));
+        let own_address = address.clone();
+        let lead = tokio::spawn(async move {
+            // A real service would pass its shutdown signal instead.
+            let shutdown = std::future::pending::<()>();
+            let led = election
+                .run(&own_address, shutdown, async |term| background_work(term.fencing_token()).await);
+            if let Err(error) = led.await {
+                println!("{own_address} cannot lead: {error}");
+            }
+        });
         Ok(Self { address, tasks: [serve, lead] })
     }
 }
@@ -67,31 +76,6 @@ impl Replica {
 impl Drop for Replica {
     fn drop(&mut self) {
         self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    }
-}
-
-/// Campaigns until the locks are closed, and runs `work` whenever this replica leads.
-///
-/// If the work returns or panics, the replica resigns and campaigns again.
-pub(crate) async fn lead<F>(election: Election, address: String, work: impl Fn(FencingToken) -> F + Send)
-where
-    F: Future<Output = io::Result<()>> + Send + 'static,
-{
-    loop {
-        match election.campaign(&address).await {
-            Ok(leadership) => {
-                let work = work(leadership.fencing_token());
-                // A panic ends only this task. Dropping the `JoinSet` stops the task, and so does a lost leadership.
-                let mut term = JoinSet::new();
-                term.spawn(async move { leadership.run(work).await });
-                let ended = term.join_next().await;
-                println!("{address} no longer leads: {ended:?}");
-            }
-            Err(error) if error.kind() == ErrorKind::Closed => return,
-            // For example, the server has been down for longer than a lease.
-            Err(error) => println!("{address} cannot campaign: {error}"),
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 

@@ -18,7 +18,6 @@ mod generated;
 mod generated_docs;
 mod holders;
 mod lazy;
-mod leader_loop;
 mod limits;
 mod links;
 mod locked;
