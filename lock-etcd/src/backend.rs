@@ -2,7 +2,6 @@ use std::fmt;
 
 use async_trait::async_trait;
 use lock_core::{
-    __private::Redaction,
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Claim, Owner, RecordNotification, RecordWrite, Release, Renewal, ServerInfo,
@@ -58,10 +57,6 @@ impl EtcdBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: EtcdOptions) -> Result<Self> {
-        Redaction::of_login(&options.login).apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: EtcdOptions) -> Result<Self> {
         if options.prefix.with_trailing_slash().is_some() {
             warn!(
                 target: "polylock::url",

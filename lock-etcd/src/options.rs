@@ -1,7 +1,7 @@
 use std::{path::Path, time::Duration};
 
 use lock_core::{
-    __private::{Credentials, Redaction},
+    __private::Credentials,
     Error, Result,
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
@@ -75,10 +75,6 @@ impl EtcdOptions {
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The error does
     /// not include the user or the password.
     pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(url: Url) -> Result<Self> {
         let mut url = url::normalize(url)?;
         let authority = url.authority()?;
         let members = Address::parse_list(&authority.servers, PORT).ok_or_else(|| {

@@ -41,12 +41,11 @@ struct KeyRange {
 #[async_trait]
 impl Namespace for KeyRange {
     fn location(&self) -> String {
-        format!("the keys that begin with {}", self.options.login.redact_path(&self.prefix))
+        format!("the keys that begin with {}", self.prefix)
     }
 
     async fn remove(&self) -> Result<Option<String>> {
-        let connected = EtcdBackend::connect(self.options.clone()).await;
-        let backend = connected.map_err(|error| self.options.login.redact(error))?;
+        let backend = EtcdBackend::connect(self.options.clone()).await?;
         let deleted = self.delete(backend.requests.rpc()).await;
         backend.close().await;
         deleted?;

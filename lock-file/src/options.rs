@@ -3,7 +3,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lock_core::{__private::Redaction, Result, backend::Url};
+use lock_core::{Result, backend::Url};
 use percent_encoding::percent_decode_str;
 
 /// Options that select the lock directory and who may use it.
@@ -19,20 +19,13 @@ pub struct FileOptions {
     pub(crate) allow_network: bool,
     pub(crate) group: Option<String>,
     pub(crate) trusts_users: bool,
-    pub(crate) redaction: Redaction,
 }
 
 impl FileOptions {
     /// Creates options for the directory at this absolute path. Connecting creates it with mode 0700 if it is missing.
     #[must_use]
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self {
-            directory: directory.into(),
-            allow_network: false,
-            group: None,
-            trusts_users: false,
-            redaction: Redaction::None,
-        }
+        Self { directory: directory.into(), allow_network: false, group: None, trusts_users: false }
     }
 
     /// Parses `file:///var/lib/locks?force_network=true`. The path may be percent-encoded.
@@ -41,12 +34,8 @@ impl FileOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the path is not absolute, if there is
     /// a host other than `localhost`, or if an option is unknown.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
-        let mut options = Self { redaction: Redaction::of_url(&url), ..Self::new(path(&url)?) };
+    pub fn from_url(mut url: Url) -> Result<Self> {
+        let mut options = Self::new(path(&url)?);
         options.allow_network = take_flag(&mut url, "force_network")?;
         options.trusts_users = take_flag(&mut url, "trust_users")?;
         if let Some(group) = url.take_option("group") {

@@ -46,10 +46,6 @@ impl KubernetesBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: KubernetesOptions) -> Result<Self> {
-        options.redaction.apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: KubernetesOptions) -> Result<Self> {
         current_runtime()?;
         let store = |api| Leases { api, prefix: options.prefix.clone() };
         // Grants and renewals use different clients, and both need to know which verbs the server has allowed.

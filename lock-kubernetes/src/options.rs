@@ -1,7 +1,6 @@
 use std::{fmt, path::PathBuf, time::Duration};
 
 use lock_core::{
-    __private::Redaction,
     Error, Result,
     backend::{Login, Url},
 };
@@ -22,7 +21,6 @@ pub struct KubernetesOptions {
     pub(crate) prefix: Prefix,
     connect_timeout: Option<Duration>,
     pub(crate) store: StoreOptions,
-    pub(crate) redaction: Redaction,
 }
 
 /// What the application passes in place of a kubeconfig.
@@ -46,7 +44,6 @@ impl KubernetesOptions {
             prefix: Prefix::default(),
             connect_timeout: None,
             store: guarantees::store_options(),
-            redaction: Redaction::None,
         }
     }
 
@@ -55,12 +52,8 @@ impl KubernetesOptions {
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
-        let mut options = Self { redaction: Redaction::of_url(&url), ..Self::new() };
+    pub fn from_url(mut url: Url) -> Result<Self> {
+        let mut options = Self::new();
         let namespace = url.rest().trim_matches('/');
         if !namespace.is_empty() {
             options = options.namespace(namespace).map_err(|_| {

@@ -2,7 +2,6 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lock_core::{
-    __private::Redaction,
     Error, ErrorKind, FencingToken, Name, Result,
     backend::{
         Attempt, Backend, Busy, Claim, Connections, Grant, Lease, Moment, Mutex, Owner, Release, Renewal,
@@ -96,10 +95,6 @@ impl MemcachedBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: MemcachedOptions) -> Result<Self> {
-        Redaction::of_login(&options.login).apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: MemcachedOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Arc::new(Connector::new(&options)?);
         let connections = Connections::open(|| ConnectionManager::new(Arc::clone(&connector)))?;

@@ -1,7 +1,6 @@
 use std::{path::Path, time::Duration};
 
 use lock_core::{
-    __private::Redaction,
     Result,
     backend::{Address, ClientCertificate, Login, TlsMode, Url},
 };
@@ -37,11 +36,7 @@ impl MemcachedOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains a password.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = url.authority()?;
         if authority.user.is_some() || authority.password.is_some() || url.option("password_file").is_some() {
             return Err(

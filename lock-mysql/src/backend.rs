@@ -8,7 +8,6 @@ use std::{
 
 use async_trait::async_trait;
 use lock_core::{
-    __private::Redaction,
     FencingToken, Result,
     backend::{Attempt, Claim, Lease, Moment, Owner, Release, Renewal, current_runtime},
 };
@@ -66,10 +65,6 @@ impl MysqlBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: MysqlOptions) -> Result<Self> {
-        Redaction::of_login(&options.sql.login).apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: MysqlOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Arc::new(Connector::new(options.access(), options.server.clone()));
         let pools = Pools::open(connector.clone(), &connector, options.sql.connections)?;

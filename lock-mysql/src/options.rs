@@ -1,7 +1,6 @@
 use std::{path::Path, time::Duration};
 
 use lock_core::{
-    __private::Redaction,
     Result,
     backend::{Address, Password, TlsMode, Url},
 };
@@ -92,11 +91,7 @@ impl MysqlOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The message never
     /// contains the password.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = lock_sql::authority(&url)?;
         let (server, implied) = (take_server(&mut url, &authority.servers)?, implied_mode(&url));
         let sql = SYNTAX.read(&mut url, authority, implied)?;

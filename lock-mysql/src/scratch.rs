@@ -1,7 +1,7 @@
 use async_trait::async_trait;
 use lock_core::{
     Result,
-    backend::{Login, Namespace, Scratch},
+    backend::{Namespace, Scratch},
 };
 use lock_sql::Connector as _;
 use sqlx::AssertSqlSafe;
@@ -29,7 +29,6 @@ pub fn scratch(url: &str) -> Result<Scratch> {
         let options = MysqlOptions::from_url(url.clone())?;
         Ok(Tables {
             connector: Connector::new(options.access(), options.server.clone()),
-            login: options.sql.login.clone(),
             table: options.table,
         })
     })
@@ -37,7 +36,6 @@ pub fn scratch(url: &str) -> Result<Scratch> {
 
 struct Tables {
     connector: Connector,
-    login: Login,
     table: Table,
 }
 
@@ -52,7 +50,7 @@ impl Namespace for Tables {
         let names =
             [table.locks().to_owned(), table.queues(), table.shares(), table.records(), table.fences()];
         let statement = AssertSqlSafe(format!("DROP TABLE IF EXISTS `{}`", names.join("`, `")));
-        let mut connection = connector.connect().await.map_err(|error| self.login.redact(error))?;
+        let mut connection = connector.connect().await?;
         let dropping = async {
             // Refuse to run on a replica. Even if it finds no table, an administrator's DROP adds a transaction to a
             // replica's binary log. The replica then differs from its primary, which can stop its replication.
@@ -67,7 +65,7 @@ impl Namespace for Tables {
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
-        let mut connection = self.connector.connect().await.map_err(|error| self.login.redact(error))?;
+        let mut connection = self.connector.connect().await?;
         let limits = connection_limits(&mut connection).await;
         self.connector.close(connection).await;
         let limits = limits.map_err(|error| Failure::from(error).into_error(self.connector.server()))?;

@@ -8,7 +8,6 @@ use std::{
 
 use async_trait::async_trait;
 use lock_core::{
-    __private::Redaction,
     FencingToken, Result,
     backend::{Attempt, Claim, Lease, Moment, Owner, Release, Renewal, current_runtime},
 };
@@ -64,10 +63,6 @@ impl PostgresBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: PostgresOptions) -> Result<Self> {
-        Redaction::of_login(&options.sql.login).apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: PostgresOptions) -> Result<Self> {
         current_runtime()?;
         let connector = Connector::new(&options).await?;
         // The background pool never borrows from the application's pool, because renewals must not depend on the

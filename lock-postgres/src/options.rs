@@ -4,7 +4,6 @@ use std::{
 };
 
 use lock_core::{
-    __private::Redaction,
     Result,
     backend::{Address, Password, TlsMode, Url},
 };
@@ -123,11 +122,7 @@ impl PostgresOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The message never
     /// contains the password.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         environment::deny_other_protection()?;
         let authority = lock_sql::authority(&url)?;
         let servers = take_servers(&mut url, &authority.servers)?;

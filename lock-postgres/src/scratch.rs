@@ -61,8 +61,7 @@ impl ScratchSchema {
     /// Runs statements on a plain connection, because connecting a whole backend would create the schema.
     async fn run(&self, statements: &str) -> Result<Vec<PgRow>> {
         let connector = Connector::new(&self.0).await?;
-        let (mut connection, _) =
-            connector.connect_own().await.map_err(|error| self.0.sql.login.redact(error))?;
+        let (mut connection, _) = connector.connect_own().await?;
         let rows = sqlx::raw_sql(on_primary(statements)).fetch_all(&mut connection).await;
         let rows = rows.map_err(|error| Failure::from(error).into_error(connector.server()));
         let rows = name_product(rows, &mut connection, self.0.sql.login.connect_timeout).await;

@@ -48,13 +48,13 @@ impl Namespace for MarkedKeys {
             let deleted = async { self.delete(&primary.route().await?.connection).await };
             result = result.and(deleted.await);
         }
-        result.map(|()| None).map_err(|error| self.servers[0].login.redact(error))
+        result.map(|()| None)
     }
 
     async fn free_connections(&self) -> Result<Option<u32>> {
         let mut free = Vec::new();
         for primary in self.primaries().await? {
-            let route = primary.route().await.map_err(|error| self.servers[0].login.redact(error))?;
+            let route = primary.route().await?;
             let settings = Settings::read(&route.connection).await?;
             // Fail before a client connects, whose error would suggest a URL with the temporary prefix.
             check_topology(&route.connection, &settings, &primary.connector)?;

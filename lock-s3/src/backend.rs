@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use lock_core::{__private::Redaction, Result, backend::current_runtime};
+use lock_core::{Result, backend::current_runtime};
 use lock_document::DocumentBackend;
 
 use crate::{
@@ -46,10 +46,6 @@ impl S3Backend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: S3Options) -> Result<Self> {
-        Redaction::of_login(&options.login).apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: S3Options) -> Result<Self> {
         current_runtime()?;
         let (mut protocol, keys) = (options.protocol, &options.keys);
         let documents = match &options.source {

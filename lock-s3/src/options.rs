@@ -1,7 +1,6 @@
 use std::{fmt, path::Path, sync::Arc, time::Duration};
 
 use lock_core::{
-    __private::Redaction,
     Result,
     backend::{ClientCertificate, Login, Password, TlsMode, Url},
 };
@@ -95,11 +94,7 @@ impl S3Options {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error
     /// contains no secret.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         // Find the bucket after the last `@`, because a secret key may contain slashes.
         let authority = url.authority_after_last_at()?;
         if !is_plain_name(&authority.servers) {

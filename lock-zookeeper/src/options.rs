@@ -1,7 +1,7 @@
 use std::{net::Ipv6Addr, path::Path, time::Duration};
 
 use lock_core::{
-    __private::{Credentials, Redaction},
+    __private::Credentials,
     Error, Result,
     backend::{Address, ClientCertificate, Login, Password, TlsMode, Url},
 };
@@ -67,11 +67,7 @@ impl ZookeeperOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is invalid. The error does
     /// not include the user or the password.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         let authority = url.authority()?;
         let servers = Address::parse_list(&authority.servers, PORT).ok_or_else(|| {
             url.invalid("servers must be `host`, `host:port` or `[IPv6]:port`, separated by commas")

@@ -34,17 +34,14 @@ struct Subtree {
 #[async_trait]
 impl Namespace for Subtree {
     fn location(&self) -> String {
-        format!("the node {}", self.options.login.redact_path(&self.path))
+        format!("the node {}", self.path)
     }
 
     async fn remove(&self) -> Result<Option<String>> {
         // Use the driver directly, because a backend would create a heartbeat node in the namespace.
         let (connector, servers) = self.options.driver_connector().await?;
         let deleted = async { self.delete(&connector.connect(&servers).await?).await };
-        deleted
-            .await
-            .map(|()| None)
-            .map_err(|failure| self.options.login.redact(error::from_driver(&failure)))
+        deleted.await.map(|()| None).map_err(|failure| error::from_driver(&failure))
     }
 }
 

@@ -13,11 +13,10 @@ import polylock
 from support import Server, until
 
 
-@pytest.mark.parametrize("url", ["memory:{}@x", "memory:password={}"])
-def test_stores_whose_urls_are_masked_alike_have_separate_locks(url):
+def test_stores_whose_urls_are_masked_alike_have_separate_locks():
     with (
-        polylock.connect(url.format("alice")).lock("n", wait=5) as first,
-        polylock.connect(url.format("bob")).lock("n", wait=5) as second,
+        polylock.connect("memory:alice@x").lock("n", wait=5) as first,
+        polylock.connect("memory:bob@x").lock("n", wait=5) as second,
     ):
         assert first.held and second.held
 

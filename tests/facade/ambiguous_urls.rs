@@ -3,7 +3,7 @@
 use tokio::net::TcpSocket;
 
 #[tokio::test]
-async fn a_connection_error_hides_what_may_be_a_password() {
+async fn the_refusal_hides_what_may_be_a_password() {
     // A port that is bound but not listening refuses connections, and no other test can take it.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -13,7 +13,10 @@ async fn a_connection_error_hides_what_may_be_a_password() {
         let error = polylock::connect(&url).await.map(drop).unwrap_err();
         let shown = format!("{error:?}");
         assert!(!shown.contains("127.0.0.1") && !shown.contains("s3cr3t"), "{scheme}: {shown}");
-        assert!(shown.contains("%2F") && error.is_transient(), "{scheme}: {shown}");
+        assert!(
+            shown.contains("%2F") && error.kind() == polylock::ErrorKind::InvalidInput,
+            "{scheme}: {shown}"
+        );
     }
 }
 

@@ -85,14 +85,13 @@ fn options(text: &str) -> Result<String> {
     Ok(format!("{common:?} {own:?}"))
 }
 
-/// Returns what remains of a connection error that quotes every setting except the password.
+/// Returns a connection error that quotes every setting except the password.
 fn connection_error(text: &str) -> Result<Error> {
-    let mut url = Url::parse(text)?;
+    let url = Url::parse(text)?;
     let authority = url.authority()?;
     let options = ["label", "prefix", "user", "ca", "password_file"].map(|key| url.option(key));
     let quoted = format!("{:?} {} {} {options:?}", authority.user, authority.servers, authority.path);
-    let login = Login::new(Duration::ZERO).read(&mut url, &authority, &[])?;
-    Ok(login.redact(Error::new(ErrorKind::Unavailable, quoted)))
+    Ok(Error::new(ErrorKind::Unavailable, quoted))
 }
 
 fn no_url_causes_a_panic(seeds: Seeds) {
@@ -122,7 +121,8 @@ fn an_encoded_password_is_hidden_and_changes_nothing_else(seeds: Seeds) {
         let password = format!("{before}{SECRET}{after}");
         // Encode only what the manual asks for.
         let encode = |text: String, c: char| text.replace(c, &format!("%{:02X}", c as u8));
-        let mut url = form.replace('$', &"%/?&@".chars().fold(password.clone(), encode));
+        let special = if password.contains("password=") { "%/?&@=" } else { "%/?&@" };
+        let mut url = form.replace('$', &special.chars().fold(password.clone(), encode));
         if url.ends_with(' ') {
             url.replace_range(url.len() - 1.., "%20");
         }
@@ -187,7 +187,7 @@ fn no_mistake_reveals_a_password(seeds: Seeds) {
         let shown = shown(&url);
         assert!(!shown.contains(SECRET), "{shown}");
     });
-    assert!(accepted.get() > 400, "only {} URLs reached a backend", accepted.get());
+    assert!(accepted.get() > 250, "only {} URLs reached a backend", accepted.get());
 }
 
 #[test]
@@ -231,25 +231,28 @@ fn a_correct_url_may_mention_a_password() {
         "redis://db/0?label=job:me@web",
         "postgres://me@db/password?password_file=/run/password",
         "postgres://me@db/app?password=a:b@c",
-        "redis://me:1#Pass=2@db",
-        "redis://me:a@password=1@db",
-        "redis://me:1/password=1@db",
-        "redis://db/0?label=docker://app:1@sha256:ab",
-        "redis://db/0?prefix=a,pass=1:",
-        "postgres://me@db/app?options=-c%20app.password=x",
-        "mysql://me@db/app?label=reset-password=1",
-        "memcached://db?prefix=password=",
-        "zookeeper://db/password=1",
         "zookeeper://db/team@prod",
-        "file:///var/password=1/a:b@c",
     ] {
         validate(url).expect(url);
     }
 }
 
 #[test]
-fn the_url_of_a_scratch_namespace_hides_a_stray_password_too() {
-    let scratch = backend::scratch(&format!("redis://db:1?prefix=a?pwd={SECRET}%40b")).unwrap();
-    validate(&scratch.url()).unwrap();
-    assert!(scratch.url().contains(SECRET) && !shown(&scratch.url()).contains(SECRET));
+fn a_url_that_seems_to_have_a_stray_password_works_once_it_is_encoded() {
+    for (start, doubtful, end) in [
+        ("redis://me:", "1#Pass=2", "@db"),
+        ("redis://me:", "a@password=1", "@db"),
+        ("redis://db/0?label=", "docker://app:1@sha256:ab", ""),
+        ("redis://db/0?prefix=", "a,pass=1:", ""),
+        ("postgres://me@db/app?options=", "-c%20app.password=x", ""),
+        ("mysql://me@db/app?label=", "reset-password=1", ""),
+        ("memcached://db?prefix=", "password=", ""),
+        ("zookeeper://db/", "password=1", ""),
+        ("zookeeper://db:2181/", "team@prod", ""),
+        ("file:///var/", "password=1/a:b@c", ""),
+    ] {
+        let error = validate(&[start, doubtful, end].concat()).expect_err(doubtful).to_string();
+        assert!(error.contains("%40") && !error.contains(doubtful), "{error}");
+        validate(&[start, &doubtful.replace('=', "%3D").replace('@', "%40"), end].concat()).expect(doubtful);
+    }
 }

@@ -171,7 +171,7 @@ fn a_pasted_connection_string_is_never_repeated_with_its_password() {
 }
 
 #[test]
-fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
+fn a_misplaced_password_is_refused() {
     let (dir, port) = (TestDir::new(), free_port());
     let (server, stray) = (format!("127.0.0.1:{port}"), format!(";password={SECRET}"));
     // In these URLs, the server could be the end of the password.
@@ -193,30 +193,12 @@ fn a_misplaced_password_causes_one_warning_and_is_hidden_while_connecting() {
         format!("kubernetes:?kubeconfig={}{stray}", dir.path("config").display()),
         format!("file:///dev/null/locks{stray}"),
     ];
-    // Ask for the scheme alone, because the error about a password can replace the one about a missing backend.
-    let is_built = |url: &&String| {
-        let scheme = url.split(':').next().unwrap();
-        !driver_for(&format!("{scheme}://")).is_err_and(|error| error.kind() == ErrorKind::Unsupported)
-    };
-    for url in with_login.iter().chain(&others).filter(is_built) {
+    for url in with_login.iter().chain(&others) {
         let output = polylock().args(["check", "-vvv", url]).output().unwrap();
         let shown = [text(&output.stderr), text(&output.stdout)].concat();
-        assert_eq!(shown.matches(": the URL may have a password").count(), 1, "{url}: {shown}");
-        assert!(shown.contains("hidden") && !shown.contains(SECRET), "{url}: {shown}");
-        // ZooKeeper's driver is given only IP addresses, and logs them.
-        let mut lines = shown.lines().filter(|line| !line.contains("zookeeper_client::"));
-        assert!(!url.contains("db:1") || !lines.any(|line| line.contains(&server)), "{url}: {shown}");
+        assert_eq!(output.status.code(), Some(64), "{url}: {shown}");
+        assert!(shown.contains("wrong place") && !shown.contains(SECRET), "{url}: {shown}");
     }
-}
-
-#[test]
-#[ignore = "needs a server: run `cargo xtask test`"]
-fn advice_about_a_prefix_hides_a_misplaced_password() {
-    let redis = Redis::start();
-    redis.ask("ACL SETUSER default resetkeys ~app:*");
-    let url = format!("{}?prefix=app;password={SECRET}", redis.url().split('?').next().unwrap());
-    let shown = format!("{:?}", polylock().args(["check", &url]).output().unwrap());
-    assert!(shown.contains("ACL SETUSER") && !shown.contains(SECRET), "{shown}");
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl Scratch {
         url.take_core_options(Options::default())?;
         let core_options: Vec<_> = original.options().filter(|(key, _)| url.option(key).is_none()).collect();
         let id = Owner::random()?.to_hex().split_off(16);
-        let namespace = Arc::new(original.redaction.apply(narrow(&mut url, &id))?);
+        let namespace = Arc::new(narrow(&mut url, &id)?);
         for (key, value) in core_options {
             url.set_option(key, value);
         }
@@ -138,7 +138,7 @@ impl Scratch {
     ///
     /// Dropping the future has no effect on the server.
     pub async fn free_connections(&self) -> Result<Option<u32>> {
-        self.url.redaction.apply(while_progressing(self.namespace.free_connections()).await)
+        while_progressing(self.namespace.free_connections()).await
     }
 
     /// Removes the namespace with everything in it. Close its clients first, because they could create it again.
@@ -158,7 +158,7 @@ impl Scratch {
         // data after the first pass.
         let (mut is_second_pass, mut retries) = (false, 0);
         loop {
-            match self.url.redaction.apply(while_progressing(self.namespace.remove()).await) {
+            match while_progressing(self.namespace.remove()).await {
                 Ok(left) if is_second_pass => return Ok(left),
                 Ok(_) => is_second_pass = true,
                 Err(error) if error.kind() == ErrorKind::Unavailable && retries < RETRIES => retries += 1,
@@ -192,9 +192,6 @@ async fn while_progressing<T>(requests: impl Future<Output = Result<T>> + Send) 
 
 impl fmt::Display for Scratch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.url.is_suspect() {
-            return write!(f, "the namespace with the ID {}", self.id);
-        }
         f.write_str(&self.namespace.location())
     }
 }

@@ -52,10 +52,6 @@ impl FileBackend {
     ///
     /// Dropping the future leaves at most an empty directory.
     pub async fn connect(options: FileOptions) -> Result<Self> {
-        options.redaction.apply(Self::connect_unredacted(options).await)
-    }
-
-    async fn connect_unredacted(options: FileOptions) -> Result<Self> {
         let background = BackgroundThread::shared()?;
         let threads = Arc::new(Connections::open(ThreadPool::start)?);
         let (for_store, runtime) = (threads.clone(), background.runtime().clone());

@@ -25,15 +25,12 @@ use crate::{
 /// Dropping the future closes the connection. The schema may have been created.
 pub async fn prepare_check(url: Url) -> Result<()> {
     let options = PostgresOptions::from_url(url)?;
-    let prepared = async {
-        let connector = Connector::new(&options).await?;
-        let (mut connection, _) = connector.connect_own().await?;
-        let prepared = prepare(&mut connection, &connector, &options.schema).await;
-        let prepared = name_product(prepared, &mut connection, options.sql.login.connect_timeout).await;
-        let _ = connection.close().await;
-        prepared
-    };
-    prepared.await.map_err(|error| options.sql.login.redact(error))
+    let connector = Connector::new(&options).await?;
+    let (mut connection, _) = connector.connect_own().await?;
+    let prepared = prepare(&mut connection, &connector, &options.schema).await;
+    let prepared = name_product(prepared, &mut connection, options.sql.login.connect_timeout).await;
+    let _ = connection.close().await;
+    prepared
 }
 
 async fn prepare(connection: &mut PgConnection, connector: &Connector, schema: &Schema) -> Result<()> {

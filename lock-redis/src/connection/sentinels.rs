@@ -212,7 +212,6 @@ impl Sentinels {
             let listen = async move {
                 loop {
                     if let Err(error) = sentinels.receive_announcements(&sentinel).await {
-                        let error = sentinels.dialer.login.redact(error);
                         tracing::debug!(%error, "not receiving failover announcements from a sentinel");
                     }
                     tokio::time::sleep(PAUSE).await;

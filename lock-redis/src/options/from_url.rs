@@ -1,7 +1,6 @@
 //! Reads [`RedisOptions`] from a URL.
 
 use lock_core::{
-    __private::Redaction,
     Result,
     backend::{Authority, Login, TlsMode, Url},
 };
@@ -21,10 +20,6 @@ impl RedisOptions {
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains the password.
     pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    fn read_url(url: Url) -> Result<Self> {
         let authority = match Scheme::of(&url).topology {
             // Do not split these URLs at the last `@`, because a socket's path or a primary's name may contain that
             // character.

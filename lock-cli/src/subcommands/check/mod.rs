@@ -8,8 +8,6 @@ mod report;
 mod round;
 mod steps;
 
-use lock_core::__private::Redaction;
-
 use self::{clients::Clients, report::Report};
 use crate::{
     args::Check,
@@ -34,7 +32,6 @@ pub(crate) fn check(what: &Check) -> Result<Exit, Failure> {
             () = steps::run(&mut clients, &mut report) => None,
             signal = signals.next() => Some(signal),
         };
-        report.redact(Redaction::of_url(&clients.location.url));
         for name in clients.close().await {
             exit::complain(&format!("could not release {name:?}; it may stay taken until its lease ends"));
         }

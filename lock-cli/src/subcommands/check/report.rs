@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lock_core::__private::Redaction;
 use polylock::{
     backend::{Driver, Finding, MaskedUrl, ServerInfo, TlsMode},
     guarantees::Promise,
@@ -86,14 +85,6 @@ impl Report {
 
     pub(super) fn skip(&mut self, name: &'static str, reason: &str) {
         self.steps.push(Step { name, time: None, reason: Some(reason.into()) });
-    }
-
-    /// Hides a misplaced password in the messages that quote a key. The error of connecting has already been redacted.
-    pub(super) fn redact(&mut self, redaction: Redaction) {
-        let reasons = self.steps.iter_mut().skip(1).filter_map(|step| step.reason.as_mut());
-        let findings =
-            self.server.findings.iter_mut().flat_map(|found| [&mut found.problem, &mut found.remedy]);
-        reasons.chain(findings).for_each(|message| redaction.truncate(message));
     }
 
     pub(super) fn is_ok(&self) -> bool {

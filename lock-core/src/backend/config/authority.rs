@@ -2,7 +2,6 @@ use std::fmt;
 
 use percent_encoding::percent_decode_str;
 
-use super::redaction::Redaction;
 use crate::backend::Address;
 
 /// The part of a server's URL before its options: `//[user[:password]@]servers[/path]`. All fields except `servers` are
@@ -20,7 +19,6 @@ pub struct Authority {
     pub servers: String,
     /// The part after the first slash.
     pub path: String,
-    pub(super) redaction: Redaction,
 }
 
 impl Authority {
@@ -31,13 +29,11 @@ impl Authority {
         let (servers, path) = location.split_once('/').unwrap_or((location, ""));
         let decoded = |text| percent_decode_str(text).decode_utf8().ok().map(String::from);
         let unless_empty = |text: String| Some(text).filter(|text| !text.is_empty());
-        let is_ambiguous = path.contains('@') && (!login.is_empty() || servers.contains(':'));
         Some(Self {
             user: unless_empty(decoded(user)?),
             password: unless_empty(decoded(password)?),
             servers: servers.into(),
             path: decoded(path)?,
-            redaction: if is_ambiguous { Redaction::AmbiguousLogin } else { Redaction::None },
         })
     }
 }
@@ -53,6 +49,13 @@ pub(super) fn split_login(text: &str) -> (&str, &str) {
     at.map_or(("", text), |at| (&text[..at], &text[at + 1..]))
 }
 
+/// Returns `true` if the servers and the start of the path could also be the end of a password, as in
+/// `me:p@ss/word@host`.
+pub(super) fn is_ambiguous(login: &str, location: &str) -> bool {
+    let (servers, path) = location.split_once('/').unwrap_or((location, ""));
+    path.contains('@') && (!login.is_empty() || servers.contains(':'))
+}
+
 /// Returns `true` if the text is empty or a valid list of addresses.
 pub(super) fn are_servers(text: &str) -> bool {
     text.is_empty() || Address::parse_list(text, 0).is_some()
@@ -60,10 +63,9 @@ pub(super) fn are_servers(text: &str) -> bool {
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut out = f.debug_struct("Authority");
-        if self.redaction == Redaction::None {
-            out.field("servers", &self.servers).field("path", &self.path);
-        }
-        out.finish_non_exhaustive()
+        f.debug_struct("Authority")
+            .field("servers", &self.servers)
+            .field("path", &self.path)
+            .finish_non_exhaustive()
     }
 }

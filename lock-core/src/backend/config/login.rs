@@ -1,6 +1,6 @@
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::{redaction::Redaction, url::UrlFile};
+use super::url::UrlFile;
 use crate::{
     Error, Result,
     backend::{Authority, MaskedUrl, Password, Tls, TlsMode, TlsSpelling, Url},
@@ -39,7 +39,6 @@ pub struct Login {
     spellings: Vec<TlsSpelling>,
     /// The plain and the secure scheme, such as `redis` and `rediss`, if the scheme selects TLS.
     schemes: Option<[String; 2]>,
-    pub(crate) redaction: Redaction,
     /// The backend's default for `connect_timeout`, unless the URL has set that option.
     default_connect_timeout: Option<Duration>,
     url_file: Option<Arc<UrlFile>>,
@@ -62,7 +61,6 @@ impl Login {
             url,
             spellings: vec![TlsSpelling::OWN],
             schemes,
-            redaction: Redaction::None,
             default_connect_timeout: Some(connect_timeout),
             url_file: None,
         }
@@ -78,8 +76,6 @@ impl Login {
     pub fn read(mut self, url: &mut Url, authority: &Authority, spellings: &[TlsSpelling]) -> Result<Self> {
         self.url = Some(url.masked());
         self.spellings = [spellings, &[TlsSpelling::OWN]].concat();
-        self.redaction = authority.redaction;
-        url.warn_if_suspect();
         self.user.clone_from(&authority.user);
         self.password = url.take_password(authority.password.clone())?;
         self.tls = Tls::take(url, &self.spellings)?;
@@ -147,26 +143,6 @@ impl Login {
     #[must_use]
     pub fn url(&self) -> Option<MaskedUrl> {
         self.url.clone()
-    }
-
-    /// Removes the details from a connection error if they could reveal part of the password.
-    ///
-    /// `me:p@ss/word@host` is a valid URL for the server `ss` and the path `word@host`, but its author may have meant the
-    /// password `p@ss/word`. For such a URL, the returned error explains how to encode it, and keeps only the kinds of the
-    /// error and of its I/O error. The same applies to a URL that seems to have a password in its path or in an ordinary
-    /// option. For any other URL, the error is returned unchanged.
-    #[must_use]
-    pub fn redact(&self, error: Error) -> Error {
-        self.redaction.redact(error)
-    }
-
-    /// Returns a path or key prefix from the URL, with `***` for any part that [could be a password](Self::redact).
-    #[must_use]
-    pub fn redact_path(&self, path: &str) -> String {
-        match path.rsplit_once('@') {
-            Some((_, rest)) if self.redaction != Redaction::None => format!("***@{rest}"),
-            _ => path.to_owned(),
-        }
     }
 
     /// Returns advice on selecting a TLS mode, such as `use postgres://me:***@db/app?sslmode=disable`.
@@ -242,7 +218,6 @@ type Key = fn(&TlsSpelling) -> &'static str;
 
 #[cfg(test)]
 mod tests {
-    use std::io;
 
     use super::*;
 
@@ -282,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_ambiguous_url_is_redacted() {
+    fn only_an_ambiguous_url_is_refused() {
         for (url, is_ambiguous) in [
             ("etcd://me:p@ss/word@host", true),
             ("etcd://me:1234/word@host", true),
@@ -291,13 +266,9 @@ mod tests {
             ("etcd://me:pass/word@host", false),
             ("etcd://ss/word@host", false),
         ] {
-            let login = read(url).unwrap();
-            let cause = io::Error::new(io::ErrorKind::ConnectionRefused, "word@host");
-            let error =
-                login.redact(Error::new(crate::ErrorKind::Unavailable, "word@host").with_source(cause));
-            assert!(error.is_unreachable(), "{url}");
-            assert_eq!(format!("{error:?}").contains("word@host"), !is_ambiguous, "{url}");
-            assert_eq!(login.redact_path("word@host"), if is_ambiguous { "***@host" } else { "word@host" });
+            let error = read(url).err().map(|error| error.to_string());
+            assert_eq!(error.is_some(), is_ambiguous, "{url}");
+            assert!(error.is_none_or(|error| error.contains("%2F") && !error.contains("word@")), "{url}");
         }
     }
 

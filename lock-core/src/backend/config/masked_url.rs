@@ -2,7 +2,7 @@ use std::fmt;
 
 use percent_encoding::percent_decode_str;
 
-use super::stray_password::{self, is_secret};
+use super::stray_password::is_secret;
 
 const MASK: &str = "***";
 
@@ -26,9 +26,6 @@ pub struct MaskedUrl {
 
 impl MaskedUrl {
     pub(super) fn new(scheme: &str, rest: &str, query: &str) -> Self {
-        if stray_password::is_in_rest(rest) {
-            return Self { scheme: scheme.into(), rest: MASK.into(), options: Vec::new() };
-        }
         let rest = match rest.rsplit_once('@') {
             None => rest.into(),
             Some((login, location)) => match login.split_once(':') {
@@ -43,10 +40,8 @@ impl MaskedUrl {
             },
         };
         let options = query.split('&').filter_map(|pair| pair.split_once('='));
-        let options = options.map(|(key, value)| {
-            let is_hidden = is_secret(key) || stray_password::is_in_value(key, value);
-            (key.into(), if is_hidden { MASK } else { value }.into())
-        });
+        let options =
+            options.map(|(key, value)| (key.into(), if is_secret(key) { MASK } else { value }.into()));
         Self { scheme: scheme.into(), rest, options: options.collect() }
     }
 

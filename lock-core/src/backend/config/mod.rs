@@ -6,7 +6,6 @@ pub(super) mod files;
 pub(super) mod login;
 pub(super) mod masked_url;
 pub(super) mod password;
-pub(crate) mod redaction;
 pub(crate) mod stray_password;
 pub(super) mod tls;
 pub(crate) mod url;

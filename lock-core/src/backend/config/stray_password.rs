@@ -1,37 +1,23 @@
 //! Recognises a password that a mistake has put into another part of a URL.
 //!
-//! A correct URL can look the same, so polylock refuses only a password in the list of servers or in an option's name.
-//! It uses any other such URL as written, but masks it and hides the details of its errors. Only text that is not
+//! polylock refuses such a URL, because its password could reach a server or a log. Only text that is not
 //! percent-encoded counts, which leaves a way to write anything that merely looks like a password.
-
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use percent_encoding::percent_decode_str;
 
 use crate::Error;
 
-pub(super) const PASSWORD_ADVICE: &str = "Write a password as in rediss://:PASSWORD@HOST:PORT or \
-    postgres://USER:PASSWORD@HOST/DATABASE, with ? before the first option and & between options. If the URL is \
-    correct, write = as %3D and @ as %40 in its password, path and values";
-
 /// The characters that separate settings in the connection strings of other clients, or in a mistyped URL.
 const SEPARATORS: [char; 8] = [',', ';', '&', '?', '#', ' ', '\t', '\n'];
 
-/// Returns the error for a URL that certainly has a stray password. It repeats no part of the URL.
+/// Returns the error for a URL with a stray password. It repeats no part of the URL.
 #[must_use]
 pub fn stray_password_error() -> Error {
-    Error::invalid_input(format!("the URL has a password in the wrong place. {PASSWORD_ADVICE}"))
-}
-
-/// Warns of a URL that may have a stray password. A process warns only once, because it parses its URL many times.
-pub(super) fn warn_once() {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    if !HAS_WARNED.swap(true, Relaxed) {
-        tracing::warn!(
-            target: "polylock::url",
-            "the URL may have a password in the wrong place. {PASSWORD_ADVICE}"
-        );
-    }
+    Error::invalid_input(
+        "the URL seems to have a password in the wrong place. Write a password as in rediss://:PASSWORD@HOST:PORT or \
+         postgres://USER:PASSWORD@HOST/DATABASE, with ? before the first option and & between options. If the URL is \
+         correct, write = as %3D and @ as %40 in its password, path and values",
+    )
 }
 
 /// Returns the position after the first `password=`, in any letter case, or after a short form such as `;Pwd=`.

@@ -7,8 +7,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_enco
 pub(crate) use self::file::UrlFile;
 pub use self::file::{follow_url_file, location_hash};
 use super::{
-    authority::{are_servers, split_login},
-    redaction::Redaction,
+    authority::{are_servers, is_ambiguous, split_login},
     stray_password::{self, stray_password_error},
 };
 use crate::{
@@ -17,11 +16,7 @@ use crate::{
 };
 
 /// The characters that are percent-encoded in the keys and values of options.
-const ENCODED: &AsciiSet = &IN_STRAY_SETTING.add(b' ').add(b'=').add(b'?');
-
-/// The characters that are encoded even in a value with a stray password, which must remain recognisable.
-const IN_STRAY_LOGIN: &AsciiSet = &CONTROLS.add(b'%').add(b'&');
-const IN_STRAY_SETTING: &AsciiSet = &IN_STRAY_LOGIN.add(b'@');
+const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'@').add(b' ').add(b'=').add(b'?');
 
 /// The URL of a backend: `scheme:rest?key=value&…`.
 ///
@@ -32,7 +27,6 @@ pub struct Url {
     rest: String,
     query: Vec<(String, String)>,
     masked: MaskedUrl,
-    pub(crate) redaction: Redaction,
     pub(super) file: Option<Arc<UrlFile>>,
 }
 
@@ -42,7 +36,7 @@ impl Url {
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if there is no scheme, if the options are
-    /// not written `key=value&…` with each key once, or if a password has become part of such a key. The error does
+    /// not written `key=value&…` with each key once, or if a password seems to be in the wrong place. The error does
     /// not repeat the URL, which may contain a password.
     pub fn parse(url: &str) -> Result<Self> {
         let invalid = |text: &str| Error::invalid_input(text);
@@ -63,24 +57,21 @@ impl Url {
             invalid("the URL has an @ after its first ?. In a password, write ? as %3F; in an option, write @ as %40")
         })?;
         let scheme = scheme.to_ascii_lowercase();
+        if has_stray_password(rest) {
+            return Err(stray_password_error());
+        }
         let masked = MaskedUrl::new(&scheme, rest, query);
-        let redaction = if has_stray_password(rest) { Redaction::StrayPassword } else { Redaction::None };
-        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked, redaction, file: None };
+        let mut parsed = Self { scheme, rest: rest.into(), query: Vec::new(), masked, file: None };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (key, value) = pair.split_once('=').ok_or_else(|| {
                 invalid("the options of the URL are not valid; write them as ?key=value&key=value")
             })?;
-            if stray_password::is_in_key(key) {
+            if stray_password::is_in_key(key) || stray_password::is_in_value(key, value) {
                 return Err(stray_password_error());
-            }
-            if stray_password::is_in_value(key, value) {
-                parsed.redaction = Redaction::StrayPassword;
             }
             let (key, value) = (decode(key)?, decode(value)?);
             if parsed.option(&key).is_some() {
-                return parsed
-                    .redaction
-                    .apply(Err(invalid(&format!("the URL has the option {key:?} twice"))));
+                return Err(invalid(&format!("the URL has the option {key:?} twice")));
             }
             parsed.query.push((key, value));
         }
@@ -116,13 +107,12 @@ impl Url {
     /// Parses the part of a server's URL before the options.
     ///
     /// A password may contain `@`. It may also contain `/`, unless the text before the slash looks like a list of
-    /// servers. Pass connection errors through [`Login::redact`](crate::backend::Login::redact) to protect such a
-    /// password.
+    /// servers. Such a URL can be read in two ways, and is refused.
     ///
     /// # Errors
     ///
     /// Returns [`ErrorKind::InvalidInput`](crate::ErrorKind::InvalidInput) if the text after the scheme does not start
-    /// with `//`, is not UTF-8, or has a password among its servers. The error repeats no part of the URL.
+    /// with `//`, is not UTF-8, or can be read in two ways. The error repeats no part of the URL.
     pub fn authority(&self) -> Result<Authority> {
         self.authority_by(split_login)
     }
@@ -140,24 +130,13 @@ impl Url {
         let rest = self.rest.strip_prefix("//");
         let rest = rest.ok_or_else(|| self.invalid(&format!("it must start with {}://", self.scheme)))?;
         let (login, location) = split(rest);
-        let mut authority = Authority::decode(login, location)
-            .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))?;
-        if stray_password::password_start(&authority.servers).is_some() {
-            return Err(stray_password_error());
+        if is_ambiguous(login, location) {
+            let problem = "it has an @ after a /, so a part of its password could be taken for the server; write / as \
+                           %2F in a password, and @ as %40 in a path";
+            return Err(self.invalid(problem));
         }
-        authority.redaction = authority.redaction.max(self.redaction);
-        Ok(authority)
-    }
-
-    /// Returns `true` if the URL seems to have a password in the wrong place.
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.redaction == Redaction::StrayPassword
-    }
-
-    pub(super) fn warn_if_suspect(&self) {
-        if self.is_suspect() {
-            stray_password::warn_once();
-        }
+        Authority::decode(login, location)
+            .ok_or_else(|| self.invalid("its percent-encoded characters are not UTF-8"))
     }
 
     /// Returns the value of an option, decoded.
@@ -195,12 +174,7 @@ impl Url {
     pub(crate) fn with_secrets(&self) -> String {
         let mut text = format!("{}:{}", self.scheme, self.rest);
         for (i, (key, value)) in self.options().enumerate() {
-            let encoded = match self.is_suspect() && stray_password::is_in_value(key, value) {
-                true if stray_password::password_start(value).is_some() => IN_STRAY_SETTING,
-                true => IN_STRAY_LOGIN,
-                false => ENCODED,
-            };
-            let (key, value) = (utf8_percent_encode(key, ENCODED), utf8_percent_encode(value, encoded));
+            let (key, value) = (utf8_percent_encode(key, ENCODED), utf8_percent_encode(value, ENCODED));
             text += &format!("{}{key}={value}", if i == 0 { '?' } else { '&' });
         }
         text
@@ -233,7 +207,7 @@ impl Url {
     /// Creates an error that describes a problem with this URL, without repeating the URL.
     #[must_use]
     pub fn invalid(&self, problem: &str) -> Error {
-        self.redaction.redact(Error::invalid_input(format!("invalid {} URL: {problem}", self.scheme())))
+        Error::invalid_input(format!("invalid {} URL: {problem}", self.scheme()))
     }
 
     /// Removes the options that every URL may have (`ttl`, `grace`, …) and sets them in `options`.
@@ -244,10 +218,9 @@ impl Url {
     pub fn take_core_options(&mut self, mut options: Options) -> Result<Options> {
         for key in Options::URL_KEYS {
             if let Some(value) = self.take_option(key) {
-                options = self.redaction.apply(options.set(key, &value))?;
+                options = options.set(key, &value)?;
             }
         }
-        self.warn_if_suspect();
         Ok(options)
     }
 
@@ -267,9 +240,9 @@ impl Url {
         }
         let (scheme, known) = (&self.scheme, [known, Options::URL_KEYS].concat().join(", "));
         let without = self.masked().without(&unknown);
-        self.redaction.apply(Err(Error::invalid_input(format!(
+        Err(Error::invalid_input(format!(
             "unknown option {key:?} in a {scheme} URL; known options: {known}. If you do not need it, use {without}"
-        ))))
+        )))
     }
 }
 
@@ -311,7 +284,6 @@ impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scheme, rest, query, .. } = self;
         match rest.rsplit_once('@') {
-            _ if stray_password::is_in_rest(rest) => return write!(f, "{scheme}:…"),
             Some((_, host)) => write!(f, "{scheme}://…@{host}")?,
             None => write!(f, "{scheme}:{rest}")?,
         }
@@ -362,10 +334,8 @@ mod tests {
 
     #[test]
     fn a_path_and_an_option_may_have_an_at_sign() {
-        assert_eq!(read("etcd://host:2379/a@b").unwrap().path, "a@b");
-        let ambiguous = read("etcd://me:p@host/team@prod").unwrap();
-        assert_eq!((&*ambiguous.servers, &*ambiguous.path), ("host", "team@prod"));
-        assert_eq!(format!("{ambiguous:?}"), "Authority { .. }");
+        assert_eq!(read("etcd://host/a@b").unwrap().path, "a@b");
+        assert_eq!(read("etcd://me:p@host:2379/team%40prod").unwrap().path, "team@prod");
         for url in ["postgres:///app?user=a@b", "postgres://me:p@h:1/app?user=a@b", "mysql://h?user=a@b"] {
             assert_eq!(Url::parse(url).unwrap().option("user"), Some("a@b"), "{url}");
         }

@@ -95,18 +95,18 @@ mod tests {
     async fn a_url_file_can_change_the_login_but_not_the_server_or_namespace() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |path: &Path| Url::parse(&fs::read_to_string(path).unwrap());
-        fs::write(&file, "acme://db/a@b?prefix=p").unwrap();
+        fs::write(&file, "acme://db/a%40b?prefix=p").unwrap();
         let url = follow_url_file(read(file.path()).unwrap(), file.path(), read);
         let credentials = Credentials::new(parse(url).unwrap(), parse);
         for (contents, expected) in [
-            ("acme://me:one@db/a@b?prefix=p", "me:one"),
-            ("acme://you:two@db/a@b?prefix=p", "you:two"),
+            ("acme://me:one@db/a%40b?prefix=p", "me:one"),
+            ("acme://you:two@db/a%40b?prefix=p", "you:two"),
             ("acme://me:thr", "you:two"),
             ("", "you:two"),
-            ("acme://me:three@other/a@b?prefix=p", "you:two"),
-            ("acme://me:three@db/other@b?prefix=p", "you:two"),
-            ("acme://me:three@db/a@b?prefix=other", "you:two"),
-            ("acme://db/a@b?prefix=p", ":"),
+            ("acme://me:three@other/a%40b?prefix=p", "you:two"),
+            ("acme://me:three@db/other%40b?prefix=p", "you:two"),
+            ("acme://me:three@db/a%40b?prefix=other", "you:two"),
+            ("acme://db/a%40b?prefix=p", ":"),
         ] {
             fs::write(&file, contents).unwrap();
             assert_eq!(current(&credentials).await, expected, "{contents}");

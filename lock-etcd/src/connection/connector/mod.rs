@@ -121,7 +121,7 @@ impl Connector {
         })?;
         // `Logins` has already logged the refusals that are worth retrying.
         for error in refusals.into_iter().filter(|error| !is_worth_retrying(error)) {
-            warn!(error = %self.options.login.redact(error), "skipped an etcd member");
+            warn!(%error, "skipped an etcd member");
         }
         debug!(address = %self.options.members[connection.member], "connected to etcd");
         Ok(Arc::new(connection))

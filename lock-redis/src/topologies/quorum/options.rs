@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use lock_core::{__private::Redaction, Error, Result, backend::Url};
+use lock_core::{Error, Result, backend::Url};
 
 use crate::RedisOptions;
 
@@ -62,16 +62,7 @@ impl QuorumOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid. The error never
     /// contains the password.
-    pub fn from_url(url: Url) -> Result<Self> {
-        Redaction::of_url(&url).apply(Self::read_url(url))
-    }
-
-    /// Returns what connection errors must hide.
-    pub(super) fn redaction(&self) -> Redaction {
-        self.servers.iter().map(|server| Redaction::of_login(&server.login)).max().unwrap_or_default()
-    }
-
-    fn read_url(mut url: Url) -> Result<Self> {
+    pub fn from_url(mut url: Url) -> Result<Self> {
         let max_lease = url.take_duration("max_lease")?;
         let authority = url.authority_after_last_at()?;
         let servers = authority.servers.split(',').map(|server| {
