@@ -10,7 +10,6 @@ use lock_core::{
     guarantees::Guarantees,
     state::{LockStatus, Record},
 };
-use tracing::warn;
 
 use crate::{EtcdOptions, guarantees, requests::Requests};
 
@@ -57,12 +56,6 @@ impl EtcdBackend {
     /// # Ok(()) }
     /// ```
     pub async fn connect(options: EtcdOptions) -> Result<Self> {
-        if options.prefix.with_trailing_slash().is_some() {
-            warn!(
-                target: "polylock::url",
-                "the etcd prefix ends with a slash; clients that leave it out have other locks, and are not excluded"
-            );
-        }
         Ok(Self { requests: Requests::connect(options).await? })
     }
 }

@@ -77,11 +77,6 @@ impl Prefix {
         Ok(Self([&prefix, "/", LAST_PART].concat()))
     }
 
-    /// Returns the prefix as the user has set it, if it ends with a slash.
-    pub(crate) fn with_trailing_slash(&self) -> Option<&str> {
-        self.0.strip_suffix(LAST_PART)?.strip_suffix('/').filter(|prefix| prefix.ends_with('/'))
-    }
-
     /// Returns the name under which `etcdctl lock` takes the same lock.
     pub(crate) fn lock(&self, name: &Name) -> String {
         [&self.0, "/", &escape(name.as_str())].concat()

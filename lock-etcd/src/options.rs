@@ -80,6 +80,12 @@ impl EtcdOptions {
         let members = Address::parse_list(&authority.servers, PORT).ok_or_else(|| {
             url.invalid("members must be `host`, `host:port` or `[IPv6]:port`, separated by commas")
         })?;
+        if !authority.path.is_empty() && url.rest().ends_with('/') {
+            return Err(url.invalid(
+                "its prefix ends with a slash, so clients that leave the slash out would have other locks. Remove it, or \
+                 write it as %2F to keep the locks and jobs that it already has",
+            ));
+        }
         let prefix =
             if authority.path.is_empty() { Prefix::default() } else { Prefix::new(&authority.path)? };
         let login = Login::new(CONNECT_TIMEOUT)
@@ -149,8 +155,8 @@ impl EtcdOptions {
     ///
     /// The keys of a lock's claims start with `PREFIX/polylock/NAME/`, or with `polylock/NAME/` by default.
     ///
-    /// `app`, `app/` and `/app` are three prefixes, whose locks do not exclude each other. Connecting with a prefix
-    /// that ends with a slash logs a warning.
+    /// `app`, `app/` and `/app` are three prefixes, whose locks do not exclude each other. In a URL, write a final
+    /// slash as `%2F`.
     ///
     /// # Errors
     ///

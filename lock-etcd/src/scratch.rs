@@ -23,11 +23,9 @@ const PAGE: i64 = 500;
 /// Returns `InvalidInput` if the URL is invalid.
 pub fn scratch(url: &str) -> Result<Scratch> {
     Scratch::new(&crate::DRIVER, url, |url, id| {
-        // A trailing slash is part of the prefix, so it must be preserved.
-        let prefix = EtcdOptions::from_url(url.clone())?.prefix;
-        let slash =
-            if prefix.with_trailing_slash().is_some() && url.rest().ends_with('/') { "/" } else { "" };
-        url.push_path(&format!("{slash}{}{id}", SCRATCH.replace('%', "%25")));
+        // Check the URL first, because the new segment would hide a final slash.
+        EtcdOptions::from_url(url.clone())?;
+        url.push_path(&format!("{}{id}", SCRATCH.replace('%', "%25")));
         let options = EtcdOptions::from_url(url.clone())?;
         Ok(KeyRange { prefix: options.prefix.probe_key(), options })
     })

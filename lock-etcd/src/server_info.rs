@@ -35,12 +35,6 @@ impl Requests {
         info.findings.extend(self.check_permission().await?);
         info.findings.extend(self.check_members().await?);
         info.findings.extend(self.check_compaction().await?);
-        info.findings.extend(self.options.prefix.with_trailing_slash().map(|prefix| {
-            let problem = format!(
-                "the prefix {prefix:?} ends with a slash; clients that leave it out have other locks, and are not excluded"
-            );
-            Finding::risk(problem, "spell the prefix in the same way for all clients, and stop them all before you change it")
-        }));
         Ok(info)
     }
 

@@ -18,6 +18,8 @@ pub struct KubernetesOptions {
     pub(crate) kubeconfig: Option<PathBuf>,
     pub(crate) context: Option<String>,
     pub(crate) namespace: Option<String>,
+    /// A URL is shared between machines, so it may not rely on the default namespace of a kubeconfig.
+    pub(crate) is_from_url: bool,
     pub(crate) prefix: Prefix,
     connect_timeout: Option<Duration>,
     pub(crate) store: StoreOptions,
@@ -41,6 +43,7 @@ impl KubernetesOptions {
             kubeconfig: None,
             context: None,
             namespace: None,
+            is_from_url: false,
             prefix: Prefix::default(),
             connect_timeout: None,
             store: guarantees::store_options(),
@@ -53,7 +56,7 @@ impl KubernetesOptions {
     ///
     /// Returns [`ErrorKind::InvalidInput`](lock_core::ErrorKind::InvalidInput) if the URL is not valid.
     pub fn from_url(mut url: Url) -> Result<Self> {
-        let mut options = Self::new();
+        let mut options = Self { is_from_url: true, ..Self::new() };
         let namespace = url.rest().trim_matches('/');
         if !namespace.is_empty() {
             options = options.namespace(namespace).map_err(|_| {

@@ -402,7 +402,6 @@ mod tests {
             ("postgres://a:1,[::1],%2Frun:2/app", "a:1 [::1]:5432 /run:2"),
             ("postgres:///app?host=a,::1&port=1,2", "a:1 [::1]:2"),
             ("postgres://localhost:7/app?host=/run", "/run:7"),
-            ("postgres://db:7/app?port=8", "db:7"),
             ("postgres://me:p@/app?unix_sock=/run/a:b/.s.PGSQL.7", "[/run/a:b]:7"),
         ] {
             let found: Vec<_> = parse(url).unwrap().servers.iter().map(Address::to_string).collect();

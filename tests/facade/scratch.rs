@@ -43,7 +43,7 @@ fn a_namespace_is_inside_that_of_the_url_and_keeps_the_other_options() {
         ("redis://me:s3?cr3t@h?%70refix=a%26*", "redis://me:s3?cr3t@h?prefix=a%26*scratch-ID:"),
         ("redis-quorum://a,b,c", "redis-quorum://a,b,c?prefix=polylock:scratch-ID:"),
         #[cfg(feature = "etcd")]
-        ("etcd://h/app/", "etcd://h/app//polylock/%25scratch-ID"),
+        ("etcd://h/app%2F", "etcd://h/app%2F/polylock/%25scratch-ID"),
         #[cfg(feature = "etcd")]
         ("http://a:1/,http://b:2/", "http://a:1/,http://b:2/polylock/%25scratch-ID"),
         ("zk://h/locks//", "zk://h/locks/%25scratch-ID"),
@@ -249,9 +249,9 @@ mod full {
 
 #[cfg(all(feature = "etcd", feature = "zookeeper"))]
 #[test]
-fn a_password_that_is_mistaken_for_a_path_is_not_shown() {
+fn a_password_that_could_be_mistaken_for_a_path_is_not_shown() {
     for url in ["etcd://me:p@ss/s3cr3t@host/app", "zookeeper://me:p@ss/s3cr3t@host/app"] {
-        let shown = polylock::backend::scratch(url).unwrap().to_string();
-        assert!(shown.contains("***@host/app/") && !shown.contains("s3cr3t"), "{shown}");
+        let shown = polylock::backend::scratch(url).unwrap_err().to_string();
+        assert!(shown.contains("%2F") && !shown.contains("s3cr3t"), "{shown}");
     }
 }

@@ -1,10 +1,10 @@
 //! No URL causes a panic. However a URL is pasted or mistyped, its password appears in no error and in no displayed URL.
 
-use std::{cell::Cell, time::Duration};
+use std::cell::Cell;
 
 use polylock::{
     Error, ErrorKind, Name, Options, Result,
-    backend::{self, Login, Url, driver_for, drivers},
+    backend::{self, Url, driver_for, drivers},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 

@@ -3,7 +3,6 @@
 use std::fs;
 
 use lock_conformance::support::free_port;
-use polylock::{ErrorKind, backend::driver_for};
 use rustix::process::Pid;
 
 use crate::{

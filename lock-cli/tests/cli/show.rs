@@ -118,11 +118,15 @@ fn stdout(command: &mut Command) -> String {
 
 #[cfg(feature = "postgres")]
 #[test]
-fn a_port_option_that_is_ignored_causes_one_warning() {
-    for (url, warnings) in
+fn two_different_ports_for_one_server_are_refused() {
+    for (url, errors) in
         [("db:7/app?port=8", 1), ("db:7/app?port=7", 0), ("db/app?port=8", 0), ("a:7,b:8/app", 0)]
     {
         let (code, said) = crate::jobs::ask(&format!("postgres://me@{url}"), &["key", "a"]);
-        assert_eq!((code, said.matches("psql uses the option").count()), (0, warnings), "{url}: {said}");
+        assert_eq!(
+            (code, said.matches("Remove the option").count()),
+            (64 * errors, errors as usize),
+            "{url}: {said}"
+        );
     }
 }

@@ -8,7 +8,6 @@ use std::{
     },
 };
 
-use lock_conformance::logs::Log;
 use lock_core::backend::{Backend, Release, Shares};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -19,15 +18,17 @@ use crate::support::{Relay, Server, busy, claim, connect, held, soon};
 
 /// Earlier releases treat `app` and `app/` as different prefixes, so the keys of both must stay unchanged.
 #[tokio::test]
-async fn a_prefix_with_a_trailing_slash_keeps_its_keys_and_causes_a_warning() {
+async fn a_final_slash_must_be_encoded_and_then_keeps_its_keys() {
     let server = Server::start(&[]);
     let mut admin = server.admin().await;
-    let (log, _logging) = Log::start();
-    for (prefix, warnings) in [("app", 0), ("app/", 1)] {
-        let backend = connect(&format!("{}/{prefix}?connect_timeout=30s", server.url())).await.unwrap();
+    let url = |path| format!("{}/{path}?connect_timeout=30s", server.url());
+    let error =
+        lock_etcd::EtcdOptions::from_url(lock_core::backend::Url::parse(&url("app/")).unwrap()).unwrap_err();
+    assert!(error.to_string().contains("%2F"), "{error}");
+    for (path, prefix) in [("app", "app"), ("app%2F", "app/")] {
+        let backend = connect(&url(path)).await.unwrap();
         held(&backend, &claim("a")).await;
         assert_eq!(admin.get(format!("{prefix}/polylock/a/uncontended"), None).await.unwrap().count(), 1);
-        assert_eq!(log.text().matches("ends with a slash").count(), warnings);
     }
 }
 

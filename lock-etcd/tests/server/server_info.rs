@@ -26,15 +26,13 @@ async fn the_version_a_single_member_and_an_alarm_are_reported() {
 }
 
 #[tokio::test]
-async fn a_proxy_and_a_prefix_with_a_final_slash_are_reported() {
+async fn a_proxy_is_reported() {
     let server = Server::start(&[]);
     let proxy = server.proxy();
     let options =
-        EtcdOptions::from_url(Url::parse(&format!("etcd://{}/app/", proxy.address())).unwrap()).unwrap();
+        EtcdOptions::from_url(Url::parse(&format!("etcd://{}/app", proxy.address())).unwrap()).unwrap();
     let (unusual, usual) = (EtcdBackend::connect(options).await.unwrap(), server.backend().await);
-    for words in ["name the members", "spell the prefix"] {
-        assert!(has_remedy(&unusual, words).await && !has_remedy(&usual, words).await, "{words}");
-    }
+    assert!(has_remedy(&unusual, "name the members").await && !has_remedy(&usual, "name the members").await);
 }
 
 mod full {

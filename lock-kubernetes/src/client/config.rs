@@ -151,7 +151,7 @@ fn of_the_pod() -> Result<Config> {
     if env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
         return Err(Error::invalid_input(
             "there is no Kubernetes cluster: this is not a pod, and ~/.kube/config does not exist; set KUBECONFIG, or \
-             use kubernetes:?kubeconfig=FILE",
+             use kubernetes:NAMESPACE?kubeconfig=FILE",
         ));
     }
     files::check_size(["ca.crt", "namespace"].map(|name| Path::new(SERVICE_ACCOUNT).join(name)))?;
@@ -189,7 +189,7 @@ fn unusable(error: KubeconfigError) -> Error {
         KubeconfigError::ReadConfig(error, path) => format!("cannot read the kubeconfig {path:?}: {error}"),
         KubeconfigError::LoadContext(context) => format!("the kubeconfig has no context {context:?}"),
         KubeconfigError::CurrentContextNotSet => {
-            "the kubeconfig has no current context; use kubernetes:?context=NAME".into()
+            "the kubeconfig has no current context; use kubernetes:NAMESPACE?context=NAME".into()
         }
         error => format!("cannot use the kubeconfig: {error}"),
     })

@@ -26,6 +26,13 @@ impl Source {
             }
             _ => config::find(options.kubeconfig.clone(), options.context.clone())?,
         };
+        if options.is_from_url && options.namespace.is_none() && context.is_some() {
+            return Err(Error::invalid_input(format!(
+                "with a kubeconfig, the URL must name a namespace, because the default differs between machines; \
+                 write kubernetes:{} before the URL's options to keep the same locks",
+                config.default_namespace
+            )));
+        }
         let last = LastValid::default();
         Ok(Self { original: last.update(Ok(Arc::new(config)))?, context, paths, options, last })
     }

@@ -81,6 +81,16 @@ async fn an_authority_without_a_certificate_is_named_and_the_server_is_not_blame
 }
 
 #[tokio::test]
+async fn a_url_must_name_its_namespace_outside_a_pod() {
+    let server = namespace();
+    let url =
+        lock_conformance::Server::url(&server, None).replace(&format!(":{}?", server.namespace()), ":?");
+    let options = KubernetesOptions::from_url(lock_core::backend::Url::parse(&url).unwrap()).unwrap();
+    let error = KubernetesBackend::connect(options).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("write kubernetes:{}", server.namespace())), "{error}");
+}
+
+#[tokio::test]
 async fn the_context_chooses_the_namespace_unless_the_options_do() {
     let (first, second) = (namespace(), namespace());
     let context = json!({ "cluster": "test", "user": "test", "namespace": second.namespace() });

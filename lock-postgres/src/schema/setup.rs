@@ -143,6 +143,12 @@ pub(crate) async fn create_with(
     begun.map_err(|error| explain_statement_mode(error, schema))?;
     let catalog = connector.step(purpose, Catalog::read(connection, schema)).await?;
     let statements = missing(connector, schema, &catalog, keys)?;
+    if catalog.format.is_none() && schema.name() == "public" {
+        return Err(Error::invalid_input(
+            "the schema `public` has no tables of polylock, and clients whose URL names no schema would have other \
+             locks. Remove `schema=public`, or create the tables there with the SQL from `polylock schema`",
+        ));
+    }
     if !statements.is_empty() && connector.step(purpose, is_being_restored(connection)).await? {
         let text = format!(
             "the schema {} is incomplete, and pg_restore is connected to the database; wait until it has finished",

@@ -73,6 +73,10 @@ impl Schema {
 
     /// Returns the statements that create the schema and everything in it.
     pub(crate) fn migration(&self) -> String {
+        // Every database has `public`, and even `IF NOT EXISTS` needs the permission to create a schema.
+        if self.name() == "public" {
+            return self.contents();
+        }
         format!("CREATE SCHEMA IF NOT EXISTS {};\n\n{}", self.quoted(), self.contents())
     }
 

@@ -2,10 +2,7 @@
 
 pub(crate) mod environment;
 
-use std::{
-    net::IpAddr,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::net::IpAddr;
 
 use lock_core::{
     Result,
@@ -16,7 +13,6 @@ use lock_sql::{
     Syntax,
 };
 use percent_encoding::percent_decode_str;
-use tracing::warn;
 
 pub(crate) const PORT: u16 = 5432;
 
@@ -92,10 +88,8 @@ pub(crate) fn syntax() -> Syntax {
 
 /// Returns the servers of a URL. `servers` is the part before its path, which the option `host` overrides.
 ///
-/// Unlike in libpq, the option `port` does not override a port in `servers`, because all releases must reach the same
-/// server. A process warns of that only once, because it parses its URL many times.
+/// The option `port` may not contradict a port in `servers`, because libpq and earlier releases choose differently.
 pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>> {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
     let mut take = |key| url.take_option(key).filter(|value| !value.is_empty());
     let (mut hosts, mut ports) = (take("host"), take("port"));
     // The Python driver pg8000 gives the full path of the socket, so split the path into its folder and port.
@@ -128,12 +122,11 @@ pub(crate) fn take_servers(url: &mut Url, servers: &str) -> Result<Vec<Address>>
         }
         if server.port == 0 {
             server.port = port;
-        } else if has_port_option && server.port != port && !HAS_WARNED.swap(true, Relaxed) {
-            warn!(
-                target: "polylock::url",
-                "the URL has a port after the host and another in the option `port`; polylock uses the first, whereas \
-                 psql uses the option, so remove one"
-            );
+        } else if has_port_option && server.port != port {
+            return Err(url.invalid(
+                "it has a port after the host and another in the option `port`, and clients disagree on which one \
+                 counts. Remove the option, and write its port after each host that has none, to keep the same locks",
+            ));
         }
     }
     Ok(list)

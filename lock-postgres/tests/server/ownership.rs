@@ -27,15 +27,11 @@ async fn nothing_is_created_beside_objects_of_the_same_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_schema_of_a_prisma_url_gets_the_tables() {
+async fn the_schema_of_a_prisma_url_gets_no_tables() {
     let server = &Postgres::start(&[]).unwrap();
-    server.sql("CREATE TABLE orders (id int)").unwrap();
-    held(
-        &crate::support::connect(&server.address().to_string(), "schema=public").await.unwrap(),
-        &claim("a"),
-    )
-    .await;
-    assert_eq!(server.sql("SELECT count(owner) FROM public.locks").unwrap(), "1\n");
+    let error = crate::support::connect(&server.address().to_string(), "schema=public").await.unwrap_err();
+    assert!(error.to_string().contains("Remove `schema=public`"), "{error}");
+    assert_eq!(server.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'").unwrap(), "0\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -121,20 +121,6 @@ fn the_configured_etcd_is_checked() {
     assert_eq!(warns(&[]), warns(&["-v"]));
 }
 
-#[test]
-#[ignore = "needs a server: run `cargo xtask test`"]
-fn an_etcd_prefix_with_a_trailing_slash_is_warned_of() {
-    let (dir, server) = (TestDir::new(), Etcd::start().unwrap());
-    let errors = |prefix: &str| {
-        let url = format!("{}/{prefix}?connect_timeout=30s", server.url(None));
-        let output = run_at(&url, &dir.path(""), &["n", "--", "true"]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        text(&output.stderr).to_owned()
-    };
-    assert!(errors("app/").contains("ends with a slash"));
-    assert_eq!(errors("app"), "");
-}
-
 fn passes_ten_checks(url: &str) {
     for _ in 0..10 {
         let (code, report) = check(url);
