@@ -15,7 +15,7 @@ pub(crate) const RUNS: &str = "polylock::runs";
 
 /// The log targets whose warnings are shown even without `-v`. The warnings can mean that clients do not exclude each
 /// other, that logins are refused or throttled, that a job is left out or is missing from the list of jobs, that a listing is
-/// incomplete, or that new tables stop replication.
+/// incomplete, or that the tables were dropped.
 const IMPORTANT: [&str; 4] = ["polylock::url", "polylock::jobs", "polylock::listing", "polylock::schema"];
 
 static FORMAT: OnceLock<Format> = OnceLock::new();

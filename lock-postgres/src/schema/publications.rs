@@ -5,7 +5,6 @@
 
 use lock_core::{Error, ErrorKind, backend::Finding};
 use sqlx::{PgConnection, Row};
-use tracing::warn;
 
 use crate::{
     connection::error::code,
@@ -40,7 +39,7 @@ impl<'a> Publication<'a> {
         Ok(first_name(connection, &query).await?.map(|name| Self { name, schema }))
     }
 
-    /// Returns the error with which tools such as `polylock check` refuse to create published tables.
+    /// Returns the error with which a client refuses to create published tables.
     pub(crate) fn refusal(&self) -> Error {
         let remedy = if self.schema.is_scratch() {
             "Use another database on the same server, because a publication covers only its own database"
@@ -52,12 +51,6 @@ impl<'a> Publication<'a> {
             ErrorKind::Unsupported,
             format!("no tables were created, because {}. {remedy}", self.problem()),
         )
-    }
-
-    /// Warns that a client has created published tables.
-    pub(crate) fn warn(&self) {
-        let Finding { problem, remedy, .. } = self.finding();
-        warn!(target: "polylock::schema", "polylock has created its tables, but {problem}; {remedy}");
     }
 
     pub(crate) fn finding(&self) -> Finding {

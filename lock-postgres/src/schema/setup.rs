@@ -101,37 +101,14 @@ async fn examine(
 ///
 /// Returns `Denied` if this user may not create the objects. Returns `ForeignData` if an application's object has one
 /// of their names. Returns `Unavailable` if a table lacks its key or `pg_restore` is running, because a restore fails
-/// on any object that a client has already created.
+/// on any object that a client has already created. Returns `Unsupported` if a [`Publication`] would include a new
+/// table.
 pub(crate) async fn create(
     connection: &mut PgConnection,
     connector: &Connector,
     schema: &Schema,
     keys: &[Key],
 ) -> Result<Catalog> {
-    // Refuse to create a scratch schema that would be published. Its name is random, so no subscriber can have created
-    // its tables in advance.
-    let if_published = if schema.is_scratch() { IfPublished::Refuse } else { IfPublished::Warn };
-    create_with(connection, connector, schema, keys, if_published).await
-}
-
-/// What to do if a [`Publication`] includes the new tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum IfPublished {
-    Warn,
-    Refuse,
-}
-
-/// Like [`create`], but the caller decides what happens to published tables.
-pub(crate) async fn create_with(
-    connection: &mut PgConnection,
-    connector: &Connector,
-    schema: &Schema,
-    keys: &[Key],
-    if_published: IfPublished,
-) -> Result<Catalog> {
-    if if_published == IfPublished::Refuse {
-        refuse_publication(connection, connector, schema).await?;
-    }
     // Take an advisory lock, so that only one client creates the schema. The lock is released when the transaction
     // ends.
     let begin = format!(
@@ -156,23 +133,22 @@ pub(crate) async fn create_with(
         );
         return Err(Error::new(ErrorKind::Unavailable, text));
     }
+    let adds_tables = !statements.is_empty() && Key::ALL.iter().any(|key| !catalog.owns(key.table));
+    if adds_tables {
+        refuse_publication(connection, connector, schema).await?;
+    }
     // Build the advice now, because an error would abort the transaction and prevent further queries.
     let remedy = connector.step(purpose, remedy(connection, schema, &catalog)).await?;
-    let commit = if if_published == IfPublished::Warn { "COMMIT" } else { "" };
-    let creating = sqlx::raw_sql(on_primary(&format!("{statements}{commit}"))).execute(&mut *connection);
+    let creating = sqlx::raw_sql(on_primary(&statements)).execute(&mut *connection);
     connector.step(purpose, creating).await.map_err(|error| match error.kind() {
         ErrorKind::Denied => Error::new(error.kind(), format!("{error}; {remedy}")),
         _ => error,
     })?;
-    if if_published == IfPublished::Refuse {
+    if adds_tables {
         // Check again before the commit, because an event trigger may have added the new tables to a publication.
         refuse_publication(connection, connector, schema).await?;
-        connector.step(purpose, sqlx::raw_sql("COMMIT").execute(connection)).await?;
-    } else if !statements.is_empty()
-        && let Ok(Some(publication)) = connector.step(purpose, Publication::find(connection, schema)).await
-    {
-        publication.warn();
     }
+    connector.step(purpose, sqlx::raw_sql("COMMIT").execute(connection)).await?;
     Ok(catalog)
 }
 

@@ -8,7 +8,7 @@ use crate::{
     connection::{connector::Connector, error::name_product},
     schema::{
         publications::subscription,
-        setup::{IfPublished, check_version, create_with, refuse_publication},
+        setup::{check_version, create, refuse_publication},
     },
     statements::{catalog::Catalog, keys::Key, schema::Schema},
 };
@@ -37,9 +37,7 @@ async fn prepare(connection: &mut PgConnection, connector: &Connector, schema: &
     check_version(connection.server_version_num())?;
     let catalog = connector.step("reading the schema", Catalog::read(connection, schema)).await?;
     if catalog.format.is_none() {
-        return create_with(connection, connector, schema, Key::FOR_LOCKS, IfPublished::Refuse)
-            .await
-            .map(drop);
+        return create(connection, connector, schema, Key::FOR_LOCKS).await.map(drop);
     }
     // If a table is missing, check the publications now, because the first request that needs the table would create
     // it.

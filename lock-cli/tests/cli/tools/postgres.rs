@@ -23,7 +23,7 @@ fn create_schema(server: &Postgres) {
 
 #[track_caller]
 fn expect_no_tool_to_create_tables(server: &Postgres) {
-    for (tool, exit) in [(CHECK, 1), (SHORT_SUITE, 64), (BENCH, 1)] {
+    for (tool, exit) in [(RUN, 64), (CHECK, 1), (SHORT_SUITE, 64), (BENCH, 1)] {
         expect(tool, &server.url(None), exit, &[PUBLISHED, "another database"]);
         assert_eq!(our_tables(server), 0, "{tool}");
     }
@@ -31,7 +31,7 @@ fn expect_no_tool_to_create_tables(server: &Postgres) {
 
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
-fn tools_do_not_stop_a_subscriber_and_a_first_lock_says_how_to_repair_it() {
+fn no_client_stops_a_subscriber_and_the_advised_setup_works() {
     let source = Postgres::start(&["wal_level=logical"]).unwrap();
     let copy = Postgres::start(&["wal_retrieve_retry_interval=100ms"]).unwrap();
     source.sql("CREATE TABLE orders (id int); CREATE PUBLICATION changes FOR ALL TABLES").unwrap();
@@ -48,9 +48,9 @@ fn tools_do_not_stop_a_subscriber_and_a_first_lock_says_how_to_repair_it() {
     replicates(2);
 
     let url = source.url(None);
-    expect(RUN, &url, 0, &[PUBLISHED, "`polylock schema` on every subscriber"]);
-    assert_eq!(expect(RUN, &url, 0, &[]), "");
     create_schema(&copy);
+    create_schema(&source);
+    assert_eq!(expect(RUN, &url, 0, &[]), "");
     replicates(3);
     expect(CHECK, &url, 0, &[&format!("risk: {PUBLISHED}")]);
 
@@ -72,10 +72,10 @@ fn a_publication_of_the_schema_is_noticed_whenever_a_table_is_missing() {
 
     create_schema(&server);
     server.sql("DROP TABLE polylock.shared_claims CASCADE").unwrap();
-    expect("run a --shared --url URL -- true", &url, 0, &[PUBLISHED]);
+    expect("run a --shared --url URL -- true", &url, 64, &[PUBLISHED]);
     server.sql("DROP TABLE polylock.records").unwrap();
     expect(CHECK, &url, 1, &[PUBLISHED]);
-    assert_eq!(our_tables(&server), 4);
+    assert_eq!(our_tables(&server), 3);
 }
 
 #[test]
@@ -93,7 +93,6 @@ fn an_event_trigger_that_publishes_new_tables_is_noticed() {
         CREATE EVENT TRIGGER publish ON ddl_command_end EXECUTE FUNCTION publish()";
     server.sql(trigger).unwrap();
     expect_no_tool_to_create_tables(&server);
-    expect(RUN, &server.url(None), 0, &[PUBLISHED]);
 }
 
 #[test]
@@ -109,6 +108,7 @@ fn the_documented_permission_is_needed_and_enough() {
     expect_complete_bench(&server.url(None));
     assert_eq!(our_tables(&server), 0);
 
+    expect(RUN, &server.url(None), 0, &[]);
     server.sql("REVOKE SELECT ON pg_publication, pg_subscription_rel FROM PUBLIC").unwrap();
     expect(RUN, &server.url(None), 0, &[]);
     expect(CHECK, &server.url(None), 0, &[]);
