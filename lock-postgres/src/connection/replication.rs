@@ -21,7 +21,7 @@ use tracing::{
 use super::{error::Failure, log_bridge};
 
 tokio::task_local! {
-    /// The last warning that the server sent during the current request.
+    /// The last warning during the current request that may be about a cancelled wait.
     static WARNING: RefCell<Option<String>>;
 }
 
@@ -66,8 +66,6 @@ impl Replication {
         let write = Box::pin(write()).with_subscriber(dispatcher.clone());
         let checked = async move {
             let answer = write.await?;
-            // Treat every warning as a cancelled wait. Matching the text would not work, because the server may
-            // translate it.
             let Some(warning) = WARNING.with(RefCell::take) else { return Ok(answer) };
             let text = format!(
                 "the synchronous standby may not have this write, because PostgreSQL warned: {warning}"
@@ -93,7 +91,11 @@ impl Subscriber for Warnings {
     fn event(&self, event: &Event<'_>) {
         let mut text = String::new();
         event.record(&mut |_: &Field, message: &dyn fmt::Debug| text = format!("{message:?}"));
-        let _ = WARNING.try_with(|warning| warning.replace(Some(text)));
+        // The server may translate the warning of a cancelled wait, so its words cannot be matched. However, it has no
+        // number in any language, unlike the warnings of a coming wraparound, which accompany every write.
+        if !text.contains(|c: char| c.is_ascii_digit()) {
+            let _ = WARNING.try_with(|warning| warning.replace(Some(text)));
+        }
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

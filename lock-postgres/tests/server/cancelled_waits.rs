@@ -116,6 +116,20 @@ async fn a_cancelled_wait_is_noticed_behind_pgpool() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_warning_of_wraparound_neither_stops_locks_nor_hides_a_cancelled_wait() {
+    let [primary, standby] = &pair().await;
+    make_synchronous(primary).await;
+    let backend = backend(primary, "polylock").await;
+    let warn = "CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            RAISE WARNING 'the database must be vacuumed within 27000000 transactions'; RETURN NULL;
+        END $$;
+        CREATE TRIGGER warn AFTER INSERT OR UPDATE ON polylock.locks EXECUTE FUNCTION warn()";
+    primary.sql(warn).unwrap();
+    held(&backend, &claim("a")).await;
+    assert_unconfirmed(cancelling(primary, standby, backend.acquire(&claim("b"))).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_without_warnings_has_no_guarantee() {
     let [primary, _standby] = &pair().await;
     make_synchronous(primary).await;
