@@ -3,6 +3,10 @@ use std::fmt;
 use lock_core::{Error, backend::Address};
 use redis::RedisError;
 
+/// `redis-cli --cluster fix` can assign a slot to a node before that node has all its keys, so a held lock looks free.
+pub(crate) const FINISH_MIGRATION: &str = "if the migration was interrupted, move the remaining keys with MIGRATE, and \
+    only then assign the slot with CLUSTER SETSLOT; `redis-cli --cluster fix` can give a lock two holders";
+
 /// The answer of a cluster node that does not serve all keys of a request. The request has had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Redirection {

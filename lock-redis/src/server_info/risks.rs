@@ -9,6 +9,7 @@ use redis::cmd;
 use crate::connection::{
     Connection,
     connector::Connector,
+    redirection::FINISH_MIGRATION,
     settings::{Settings, query, setting},
 };
 
@@ -70,7 +71,7 @@ pub(crate) async fn read(
             let problem = format!(
                 "is moving the hash slot {slot}, whose locks may not be acquired or released meanwhile"
             );
-            risk(&problem, "if the migration was interrupted, finish it with `redis-cli --cluster fix`");
+            risk(&problem, FINISH_MIGRATION);
         }
     }
     if (replicas > 0 || connector.is_cluster() || options.in_quorum)

@@ -8,7 +8,10 @@ use tokio::time::sleep;
 
 use self::{slot::slot, topology::Topology};
 use crate::{
-    connection::{connector::Connector, redirection::Redirection},
+    connection::{
+        connector::Connector,
+        redirection::{FINISH_MIGRATION, Redirection},
+    },
     requests::Primary,
 };
 
@@ -81,8 +84,7 @@ impl Cluster {
 
 fn still_moving(slot: usize) -> Error {
     let text = format!(
-        "the hash slot {slot} is still moving to another node of the Redis Cluster; if its migration was interrupted, \
-         finish it with `redis-cli --cluster fix`"
+        "the hash slot {slot} is still moving to another node of the Redis Cluster; {FINISH_MIGRATION}"
     );
     Error::new(ErrorKind::Unavailable, text)
 }
