@@ -97,6 +97,7 @@ const CASES: &[(Promise, &str)] = &[
 
 const ETCD_FAULTS: &str = "lock-etcd/tests/server/faults.rs";
 const ETCD_MEMBERS: &str = "lock-etcd/tests/server/full/members.rs";
+const FILE_CLEANUP: &str = "lock-file/tests/store/cleanup.rs";
 const POSTGRES_FAILOVER: &str = "lock-postgres/tests/server/failover.rs";
 const POWER_CUTS: &str = "lock-cli/tests/cli/power_cuts/mod.rs";
 const ZOOKEEPER_MEMBERS: &str = "lock-zookeeper/tests/server/full/members.rs";
@@ -105,6 +106,7 @@ const ZOOKEEPER_MEMBERS: &str = "lock-zookeeper/tests/server/full/members.rs";
 const OWN_TESTS: &[(&str, Promise, &str, &str)] = &[
     ("file", Exclusion(ServerRestart), POWER_CUTS, "a_power_cut_loses_nothing_that_was_confirmed"),
     ("file", Fencing(ServerRestart), POWER_CUTS, "a_power_cut_loses_nothing_that_was_confirmed"),
+    ("file", Fencing(DataLoss), FILE_CLEANUP, "tokens_keep_growing_after_the_directory_was_emptied"),
     ("etcd", Exclusion(Failover), ETCD_MEMBERS, "holder_and_waiter_survive_a_killed_leader"),
     ("etcd", Fencing(Failover), ETCD_MEMBERS, "tokens_grow_from_leader_to_leader"),
     ("etcd", Exclusion(Eviction), ETCD_FAULTS, "a_full_server_grants_no_lock"),

@@ -27,7 +27,13 @@ pub(crate) const CASES: &[Case] = &[
     case!(the_guard_has_the_servers_token),
     case!(a_stale_holders_write_is_refused),
     case!(tokens_grow_through_a_crash, Need::Processes, Need::Promised(Promise::Fencing(Fault::HolderCrash))),
-    case!(tokens_grow_through_the_deletion_of_a_lock, Need::DeleteRecord, Need::Promised(DATA_LOSS)),
+    // The promise relies on the clock, and another case raises the tokens of a whole directory beyond it.
+    case!(
+        tokens_grow_through_the_deletion_of_a_lock,
+        Need::DeleteRecord,
+        Need::OwnServer,
+        Need::Promised(DATA_LOSS)
+    ),
     case!(tokens_grow_through_the_loss_of_all_data, Need::LoseData, Need::Promised(DATA_LOSS)),
     case!(tokens_start_again_when_all_data_is_lost, Need::LoseData, Need::Absent(DATA_LOSS)),
     case!(tokens_grow_through_a_server_restart, Need::ServerProcess, Need::Promised(RESTART)),

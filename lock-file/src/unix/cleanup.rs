@@ -31,7 +31,7 @@ use super::{
 };
 use crate::file_name;
 
-pub(crate) const FLOOR: &str = ".floor";
+const FLOOR: &str = ".floor";
 /// The floor is written to this file, which is then renamed.
 const NEW_FLOOR: &str = ".floor.new";
 

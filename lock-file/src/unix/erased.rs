@@ -1,15 +1,10 @@
 //! Handles a state file that another program has emptied or overwritten, as `exec 9>job.lock` does.
 //!
-//! Such a file no longer says who holds the lock, or what the last fencing token was. Recovery relies on two other
-//! facts. First, any holder has a liveness file that is older than the damage. Second, every token is smaller than the
-//! current time in microseconds, because a grant takes longer than a microsecond.
-
-use std::time::SystemTime;
+//! Such a file no longer says who holds the lock. However, any holder has a liveness file that is older than the damage.
 
 use lock_core::backend::Finding;
 
 use super::{
-    cleanup,
     directory::Directory,
     liveness::Processes,
     state::State,
@@ -27,15 +22,10 @@ pub(crate) fn read_for_grant(locked: &StateFile<'_>, processes: &Processes) -> R
         Condition::Emptied(at) => Some(at),
         Condition::Foreign => None,
     };
-    // Raise the floor before reporting the damage, so that tokens keep growing if somebody then removes the file.
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-    if !cleanup::try_raise_floor(locked.directory(), u64::try_from(now).unwrap_or_default())? {
-        return Err(RequestError::FileLocked(cleanup::FLOOR.into()));
-    }
     let cause = match emptied_at {
         Some(at) if !processes.any_alive_since(at)? => {
             let file = locked.directory().path_of(locked.name());
-            tracing::warn!(?file, "another program emptied the state file, so fencing tokens jump ahead");
+            tracing::warn!(?file, "another program emptied the state file");
             return Ok(locked.read()?);
         }
         Some(_) => "was emptied by another program, as `exec 9>FILE` and Python's filelock do",
@@ -63,7 +53,7 @@ pub(crate) fn finding(directory: &Directory) -> Option<Finding> {
     Some(Finding::risk(
         format!(
             "another program has emptied or written {:?}. If it deletes a state file, polylock cannot detect that: the \
-             lock can get a second holder, and its fencing tokens can repeat",
+             lock can get a second holder",
             directory.path_of(&name)
         ),
         "stop that program, and give it a lock file outside this directory",

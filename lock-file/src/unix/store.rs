@@ -1,4 +1,8 @@
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use lock_core::{
     Error, ErrorKind, FencingToken, Result,
@@ -235,6 +239,9 @@ impl Store {
         } else {
             0
         };
+        // Start a new lock at the clock, so that its tokens keep growing even if the whole directory was emptied. They
+        // never overtake the clock, because a grant takes longer than a microsecond.
+        let floor = if state.newest_grant().is_none() { floor.max(microseconds_now()) } else { floor };
         let token = state.next_token(floor).ok_or_else(|| locked.foreign("has no fencing tokens left"))?;
         let holder = Entry::new(claim, state::Lease::new(token, &self.liveness.id, lease));
         let grant = state::Grant::new(&claim.name, &holder, &self.boot);
@@ -281,6 +288,11 @@ impl Store {
             }
         }
     }
+}
+
+/// Returns the time as an even number, so that a first grant is on the same page of its state file as the token 1.
+fn microseconds_now() -> u64 {
+    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or_default() & !1
 }
 
 impl Wait {

@@ -51,7 +51,9 @@ async fn unused_state_files_are_removed_and_tokens_keep_growing() {
     let locks = Locks::new();
     let backend = locks.connect().await;
     clean_up(&locks.path()).await;
-    for token in 1..=3 {
+    let floor = ahead_of_the_clock();
+    backend.raise_token(&Name::new("unused").unwrap(), FencingToken::new(floor)).await.unwrap();
+    for token in floor + 1..=floor + 3 {
         let claim = claim("unused", LONG);
         assert_eq!(held(&backend, &claim).await.token.value(), token);
         assert_eq!(backend.release(&claim).await.unwrap(), Release::Removed);
@@ -74,8 +76,15 @@ async fn unused_state_files_are_removed_and_tokens_keep_growing() {
     }
     busy(&locks.connect().await, &claim("held", LONG)).await;
     for name in ["unused", "new"] {
-        assert_eq!(held(&backend, &claim(name, LONG)).await.token.value(), 4, "{name}");
+        assert_eq!(held(&backend, &claim(name, LONG)).await.token.value(), floor + 4, "{name}");
     }
+}
+
+#[tokio::test]
+async fn tokens_keep_growing_after_the_directory_was_emptied() {
+    let locks = Locks::new();
+    let before = held(&locks.connect().await, &claim("x", LONG)).await.token;
+    assert!(held(&Locks::new().connect().await, &claim("x", LONG)).await.token > before);
 }
 
 #[tokio::test]
@@ -89,17 +98,18 @@ async fn a_raised_token_counts_for_new_names_and_outlasts_the_state_file() {
         token
     };
     let name = Name::new("raised").unwrap();
-    assert_eq!(next_token("raised").await, 1);
-    backend.raise_token(&name, FencingToken::new(1001)).await.unwrap();
+    let first = next_token("raised").await;
+    let floor = ahead_of_the_clock();
+    backend.raise_token(&name, FencingToken::new(floor)).await.unwrap();
     // Raising the token must not overwrite the last grant, which a power failure during the write could then damage.
     let text = fs::read_to_string(locks.state_file("raised")).unwrap();
-    assert!(text.contains(r#""token":1,"#) && text.contains(r#""token":1002,"#), "{text}");
-    assert_eq!(next_token("new").await, 1002);
+    assert!([first, floor + 1].iter().all(|token| text.contains(&format!(r#""token":{token},"#))), "{text}");
+    assert_eq!(next_token("new").await, floor + 1);
 
     make_old(&locks.state_file("raised"));
     clean_up(&locks.path()).await;
     assert!(!locks.state_file("raised").exists());
-    assert_eq!(next_token("raised").await, 1003);
+    assert_eq!(next_token("raised").await, floor + 2);
 }
 
 #[tokio::test]
@@ -160,13 +170,13 @@ async fn new_names_get_no_tokens_while_the_floor_is_damaged() {
     let backend = locks.connect().await;
     clean_up(&locks.path()).await;
     let (known, new) = (claim("known", LONG), claim("new", LONG));
-    held(&backend, &known).await;
+    let first = held(&backend, &known).await.token.value();
     fs::write(locks.path().join(".floor"), "polylock 3").unwrap();
     let error = backend.acquire(&new).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ForeignData);
     assert!(error.to_string().contains(".floor"), "{error}");
     backend.release(&known).await.unwrap();
-    assert_eq!(held(&backend, &claim("known", LONG)).await.token.value(), 2);
+    assert_eq!(held(&backend, &claim("known", LONG)).await.token.value(), first + 1);
 }
 
 #[tokio::test]

@@ -269,10 +269,12 @@ async fn a_state_file_with_another_name_is_refused() {
 async fn a_record_is_readable_text_and_is_refused_if_it_is_damaged() {
     let locks = Locks::new();
     let backend = locks.connect().await;
-    write_record(&backend, "x", "50% \"done\"\n").await;
+    let token = write_record(&backend, "x", "50% \"done\"\n").await.token;
     let text = fs::read_to_string(locks.record_file("x")).unwrap();
     assert!(
-        text.contains(r#"{"name":"x","key":"","token":1,"write":1,"value":"50%25 \"done\"%0A"}"#),
+        text.contains(&format!(
+            r#"{{"name":"x","key":"","token":{token},"write":1,"value":"50%25 \"done\"%0A"}}"#
+        )),
         "{text}"
     );
 

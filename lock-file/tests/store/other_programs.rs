@@ -70,7 +70,7 @@ async fn a_file_whose_creator_crashed_is_a_new_lock() {
         let locks = Locks::new();
         let backend = locks.connect().await;
         fs::write(locks.state_file("x"), vec![0; written]).unwrap();
-        assert_eq!(held(&backend, &claim("x", LONG)).await.token.value(), 1, "{written}");
+        held(&backend, &claim("x", LONG)).await;
     }
 }
 
@@ -91,7 +91,7 @@ async fn check_names_a_file_that_another_program_uses() {
 async fn a_holder_replaces_a_restored_record_that_is_ahead_of_the_tokens() {
     let (old, new, name) = (Locks::new(), Locks::new(), claim("x", LONG).name);
     let (source, backend) = (old.connect().await, new.connect().await);
-    source.raise_token(&name, FencingToken::new(900)).await.unwrap();
+    source.raise_token(&name, FencingToken::new(ahead_of_the_clock())).await.unwrap();
     let restored = write_record(&source, "x", "restored").await;
     fs::copy(old.record_file("x"), new.record_file("x")).unwrap();
     assert!(write_record(&backend, "x", "new").await < restored);

@@ -18,7 +18,9 @@ use crate::support::*;
 async fn only_one_holds_at_a_time_and_tokens_grow_with_every_grant() {
     let locks = Locks::new();
     let (inside, newest) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-    let mut tasks = tokio::task::JoinSet::new();
+    let (mut tasks, floor) = (tokio::task::JoinSet::new(), ahead_of_the_clock());
+    let name = claim("x", LONG).name;
+    locks.connect().await.raise_token(&name, lock_core::FencingToken::new(floor)).await.unwrap();
     for _ in 0..8 {
         let (backend, inside, newest) = (locks.connect().await, inside.clone(), newest.clone());
         tasks.spawn(async move {
@@ -33,7 +35,7 @@ async fn only_one_holds_at_a_time_and_tokens_grow_with_every_grant() {
         });
     }
     timeout(LONG, tasks.join_all()).await.unwrap();
-    assert_eq!(newest.load(Ordering::SeqCst), 200);
+    assert_eq!(newest.load(Ordering::SeqCst), floor + 200);
 }
 
 #[tokio::test]
@@ -41,7 +43,7 @@ async fn only_a_release_notifies_the_waiter() {
     let locks = Locks::new();
     let (holder, waiter) = (locks.connect().await, locks.connect().await);
     let (held_claim, waiting_claim) = (claim("x", LONG), claim("x", LONG));
-    held(&holder, &held_claim).await;
+    let first = held(&holder, &held_claim).await.token.value();
     let mut notification =
         busy(&waiter, &waiting_claim).await.notification.expect("an inotify instance is left");
     drop(busy(&waiter, &waiting_claim).await);
@@ -50,7 +52,7 @@ async fn only_a_release_notifies_the_waiter() {
     timeout(Duration::from_millis(100), &mut notification).await.unwrap_err();
     holder.release(&held_claim).await.unwrap();
     assert!(timeout(TIMEOUT, notification).await.unwrap().is_none());
-    assert_eq!(held(&waiter, &waiting_claim).await.token.value(), 2);
+    assert_eq!(held(&waiter, &waiting_claim).await.token.value(), first + 1);
 }
 
 #[tokio::test]
@@ -69,21 +71,22 @@ fn an_acquire_that_was_given_up_writes_nothing_after_the_release() {
     let locks = Locks::new();
     let runtime = Runtime::new().unwrap();
     let backend = runtime.block_on(locks.connect());
-    runtime.block_on(async {
+    let before = runtime.block_on(async {
         // Create the state file, and keep it locked until the request for `dropped` has been cancelled.
         let (first, dropped) = (claim("x", LONG), claim("x", LONG));
-        held(&backend, &first).await;
+        let token = held(&backend, &first).await.token;
         backend.release(&first).await.unwrap();
         let file = File::open(locks.state_file("x")).unwrap();
         file.lock().unwrap();
         timeout(Duration::from_millis(30), backend.acquire(&dropped)).await.unwrap_err();
         drop(file);
         assert_eq!(backend.release(&dropped).await.unwrap(), Release::Absent);
+        token
     });
     // Dropping the runtime waits for blocking tasks that are still running.
     drop(runtime);
     let token = Runtime::new().unwrap().block_on(async { held(&backend, &claim("x", LONG)).await.token });
-    assert_eq!(token.value(), 2);
+    assert_eq!(token.value(), before.value() + 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

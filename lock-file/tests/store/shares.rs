@@ -15,7 +15,7 @@ async fn the_permit_of_a_killed_process_is_free_at_once() {
     let (locks, half) = (Locks::new(), Shares::permit_of(2).unwrap());
     let holders = [(); 2].map(|()| Holder::sharing(&locks, half));
     let backend = locks.connect().await;
-    for (token, mut holder) in (3..).zip(holders) {
+    for (token, mut holder) in (holders[1].token + 1..).zip(holders) {
         let claim = part("x", half);
         let notification = busy(&backend, &claim).await.notification.expect("an inotify instance is left");
         holder.kill();
@@ -29,7 +29,7 @@ async fn the_permit_of_a_killed_process_is_free_at_once() {
 async fn a_killed_writer_in_the_queue_stops_no_reader() {
     let locks = Locks::new();
     let (backend, reader) = (locks.connect().await, part("x", Shares::ONE));
-    held(&backend, &part("x", Shares::ONE)).await;
+    let first = held(&backend, &part("x", Shares::ONE)).await.token.value();
     let mut writers = [(); 2].map(|()| Holder::sharing(&locks, Shares::ALL));
     let notification = busy(&backend, &reader).await.notification.expect("an inotify instance is left");
     writers[1].kill();
@@ -39,7 +39,7 @@ async fn a_killed_writer_in_the_queue_stops_no_reader() {
 
     writers[0].kill();
     timeout(TIMEOUT, notification).await.unwrap();
-    assert_eq!(held(&backend, &reader).await.token.value(), 2);
+    assert_eq!(held(&backend, &reader).await.token.value(), first + 1);
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn a_lock_has_a_claims_file_only_while_it_is_shared_or_has_a_queue() {
 async fn a_reader_that_fails_after_its_grant_leaves_the_lock_to_the_others() {
     let locks = Locks::new();
     let (backend, first, second) = (locks.connect().await, part("x", Shares::ONE), part("x", Shares::ONE));
-    held(&backend, &first).await;
+    let token = held(&backend, &first).await.token.value();
     let obstacle = locks.path().join(".x.claims.new");
     fs::create_dir(&obstacle).unwrap();
     backend.acquire(&second).await.unwrap_err();
@@ -93,7 +93,7 @@ async fn a_reader_that_fails_after_its_grant_leaves_the_lock_to_the_others() {
     busy(&backend, &claim("x", LONG).queued(false)).await;
     assert!(matches!(backend.renew(&first).await.unwrap(), Renewal::Kept(_)));
     assert_eq!(backend.renew(&second).await.unwrap(), Renewal::Lost);
-    assert_eq!(held(&backend, &second).await.token.value(), 3);
+    assert_eq!(held(&backend, &second).await.token.value(), token + 2);
 }
 
 #[tokio::test]
@@ -102,7 +102,7 @@ async fn a_shared_lock_whose_claims_file_is_lost_stays_busy() {
     let backend = locks.connect().await;
     for (name, contents) in [("missing", None), ("empty", Some("")), ("damaged", Some("polylock 2 0"))] {
         let reader = part(name, Shares::ONE);
-        held(&backend, &reader).await;
+        let first = held(&backend, &reader).await.token.value();
         fs::remove_file(locks.claims_file(name)).unwrap();
         contents.into_iter().for_each(|contents| fs::write(locks.claims_file(name), contents).unwrap());
 
@@ -112,7 +112,7 @@ async fn a_shared_lock_whose_claims_file_is_lost_stays_busy() {
         busy(&backend, &reader).await;
         busy(&backend, &reader).await;
         locks.pretend_reboot(name);
-        assert_eq!(held(&backend, &reader).await.token.value(), 2, "{name}");
+        assert_eq!(held(&backend, &reader).await.token.value(), first + 1, "{name}");
     }
 }
 

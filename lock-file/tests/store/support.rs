@@ -270,3 +270,8 @@ pub(crate) async fn hold_as_child() {
     // Block until the parent test ends and closes our standard input.
     let _ = std::io::stdin().read(&mut [0]);
 }
+
+/// Returns an odd token that a new lock cannot get from the clock.
+pub(crate) fn ahead_of_the_clock() -> u64 {
+    (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400) * 1_000_000 + 1
+}
