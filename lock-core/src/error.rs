@@ -1,6 +1,6 @@
 use std::{borrow::Cow, error::Error as StdError, fmt, io, iter, sync::Arc, time::Duration};
 
-use crate::{Loss, Name};
+use crate::Loss;
 
 /// A `Result` with polylock's [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -26,7 +26,7 @@ struct Inner {
     loss: Option<Loss>,
     message: Cow<'static, str>,
     /// The failed operation and its lock. They are formatted only on demand, because a busy try must be cheap.
-    during: Option<(&'static str, Name)>,
+    during: Option<(&'static str, Arc<str>)>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -62,6 +62,11 @@ pub enum ErrorKind {
     Unavailable,
     /// The server, the platform or this build does not support the request.
     Unsupported,
+}
+
+/// Text that an error can keep without copying it.
+pub(crate) trait SharedText {
+    fn share(&self) -> Arc<str>;
 }
 
 impl Inner {
@@ -112,9 +117,9 @@ impl Error {
 
     /// Prefixes the message with the failed operation and the name of the lock.
     #[must_use]
-    pub(crate) fn during(mut self, doing: &'static str, name: &Name) -> Self {
+    pub(crate) fn during(mut self, doing: &'static str, name: &impl SharedText) -> Self {
         let inner = Arc::make_mut(&mut self.0);
-        if let Some((doing, name)) = inner.during.replace((doing, name.clone())) {
+        if let Some((doing, name)) = inner.during.replace((doing, name.share())) {
             inner.message = format!("{doing} {name:?}: {}", inner.message).into();
         }
         self
@@ -123,7 +128,7 @@ impl Error {
     /// Returns the name of the lock whose request failed, if the error's message names one.
     #[must_use]
     pub fn lock_name(&self) -> Option<&str> {
-        self.0.during.as_ref().map(|(_, name)| name.as_str())
+        self.0.during.as_ref().map(|(_, name)| &**name)
     }
 
     /// Returns why the lock was lost, if its guard has reported the loss.

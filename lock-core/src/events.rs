@@ -17,13 +17,13 @@ pub struct Event {
     pub duration: Duration,
 }
 
-/// What has happened to a lock. A wait that fails or is cancelled has no event.
+/// What has happened to a lock. A wait that is cancelled, or fails for another reason than a busy lock, has no event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EventKind {
     /// A caller got the lock. One [`Released`](Self::Released) or [`Lost`](Self::Lost) follows.
     Acquired,
-    /// A caller got `None`, because the lock stayed busy.
+    /// A caller did not get the lock, because it stayed busy.
     Busy,
     /// The guard was released or dropped while it held the lock.
     Released,

@@ -15,8 +15,8 @@ use crate::{
     backend::Owner,
     engine::{HeldLock, LockState, Stopwatch},
     guarded::Guarded,
-    hold::Hold,
     nesting::Enclosing,
+    ownership::Ownership,
     state::RecordVersion,
 };
 
@@ -47,7 +47,7 @@ use crate::{
 /// ```
 #[must_use = "dropping a guard releases its lock immediately"]
 pub struct Guard {
-    pub(crate) lock: Hold,
+    pub(crate) lock: Ownership,
 }
 
 impl Guard {
@@ -62,7 +62,7 @@ impl Guard {
         {
             runtime.spawn(expire_after_loss(lock.state().clone()));
         }
-        Self { lock: Hold::Own(lock) }
+        Self { lock: Ownership::Own(lock) }
     }
 
     /// Returns the name of the lock.
@@ -432,8 +432,8 @@ impl Guard {
     /// it returns immediately, and the lock is released in the background.
     ///
     /// Any other error leaves only the release in doubt, so do not repeat your work. If the server refuses the release
-    /// or does not answer in time, polylock retries in the background until the lease ends. Returns [`ErrorKind::NoRuntime`] if the runtime that
-    /// performs background releases has shut down.
+    /// or does not answer in time, polylock retries in the background until the lease ends. The error is
+    /// [`ErrorKind::NoRuntime`] if the runtime that performs background releases has shut down.
     ///
     /// # Cancel safety
     ///

@@ -47,7 +47,6 @@ mod error;
 mod fencing;
 mod guard;
 mod guarded;
-mod hold;
 mod lock;
 mod locks;
 mod loss;
@@ -55,6 +54,8 @@ mod name;
 mod nesting;
 mod options;
 mod outcome;
+mod ownership;
+mod scope_state;
 mod shell;
 
 // rustdoc lists the methods of a type in the order of the modules. This module comes last, so that the pages of `Lock`

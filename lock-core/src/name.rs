@@ -1,6 +1,6 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
-use crate::{Error, Result};
+use crate::{Error, Result, error::SharedText};
 
 /// The name of a lock: 1 to 255 bytes of UTF-8 without control characters.
 ///
@@ -70,6 +70,12 @@ impl AsRef<str> for Name {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
+    }
+}
+
+impl SharedText for Name {
+    fn share(&self) -> Arc<str> {
+        self.0.clone()
     }
 }
 

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use tokio::task;
 
-use crate::{Error, ErrorKind, Lock, Result, backend::Shares, engine::LockState};
+use crate::{
+    Error, ErrorKind, Name, Result,
+    backend::Shares,
+    engine::{Engine, LockState},
+};
 
 tokio::task_local! {
     /// Unlike a task's ID, a task-local value tells the branches of a `join!` apart.
@@ -32,18 +36,22 @@ impl Enclosing {
 }
 
 /// Returns an error if a wait for this lock cannot succeed until the caller's own work has ended.
-pub(crate) fn check(lock: &Lock) -> Result<()> {
-    let blocks = |held: &Arc<LockState>| {
-        held.claim.name == lock.name
-            && Arc::ptr_eq(&held.requests, &lock.engine.requests)
-            && !Shares::fit([held.claim.shares, lock.settings.shares])
+pub(crate) fn check(engine: &Engine, name: &Name, shares: Shares) -> Result<()> {
+    let blocks = |held: &&Arc<LockState>| {
+        held.claim.name == *name
+            && Arc::ptr_eq(&held.requests, &engine.requests)
+            && !Shares::fit([held.claim.shares, shares])
     };
-    if with_enclosing(|locks| locks.iter().any(blocks)) != Some(true) {
-        return Ok(());
-    }
-    let text = "this work already holds the lock, and would wait for itself; pass the `&Guard` to the inner function, \
-                or take the lock from one `LockScope` in both functions";
-    Err(Error::new(ErrorKind::Deadlock, text).during("acquiring", &lock.name))
+    let held = with_enclosing(|locks| locks.iter().find(blocks).map(|held| held.claim.shares));
+    let advice = match held.flatten() {
+        None => return Ok(()),
+        Some(Shares::ALL) => {
+            "pass the `&Guard` to the inner function, or take the lock from one `LockScope` in both functions"
+        }
+        Some(_) => "acquire all that it needs at once, such as the write lock instead of the read lock",
+    };
+    let text = format!("this work already holds the lock, and would wait for itself; {advice}");
+    Err(Error::new(ErrorKind::Deadlock, text).during("acquiring", name))
 }
 
 /// Calls `read` with the locks that enclose the caller, if there are any.

@@ -1,6 +1,6 @@
 use std::{slice, sync::Arc, time::Duration};
 
-use lock_core::__private::unless_busy;
+use lock_core::__private::{release_or_warn, unless_busy};
 use polylock::{
     Name,
     backend::{Moment, Shares},
@@ -193,7 +193,7 @@ impl Lock {
             let lock = request.lock(&session).await?;
             let guard = request.acquire(&lock, Moment::now()).await?;
             let was_listed = lock.forget(&guard).await?;
-            guard.release().await?;
+            release_or_warn(guard).await;
             Ok(was_listed)
         })
     }

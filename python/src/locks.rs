@@ -82,7 +82,7 @@ impl Locks {
     }
 
     fn statistics(&self) -> Result<Statistics> {
-        Ok(self.session()?.used().map(|locks| locks.statistics()).unwrap_or_default().into())
+        Ok(self.session()?.opened().map(|locks| locks.statistics()).unwrap_or_default().into())
     }
 
     /// Returns `true` if this client has acquired the guard's lock, and has not released it.

@@ -120,7 +120,7 @@ impl Session {
     }
 
     /// Returns the client if any call has needed it.
-    pub(crate) fn used(&self) -> Option<polylock::Locks> {
+    pub(crate) fn opened(&self) -> Option<polylock::Locks> {
         self.locks.lock().clone()
     }
 
@@ -161,7 +161,7 @@ impl Session {
 
     async fn close_engine(&self) -> Vec<String> {
         // Keep the connection, so that a second `close` also waits for the releases.
-        let Some(locks) = self.used() else { return Vec::new() };
+        let Some(locks) = self.opened() else { return Vec::new() };
         texts(&locks.close(Duration::ZERO).await)
     }
 
@@ -185,7 +185,7 @@ impl Session {
 /// Closes the client in the background. Dropping its last handle here would wait for the releases with the GIL held.
 impl Drop for Session {
     fn drop(&mut self) {
-        if let Some(locks) = self.used() {
+        if let Some(locks) = self.opened() {
             let ttl = self.options.ttl;
             self.runner.dropped.spawn_on(async move { locks.close(ttl).await }, self.runner.handle());
         }

@@ -35,7 +35,7 @@ pub(crate) fn revoke(lock: &Lock) -> Result<Call> {
     let (mut sessions, test) = (Session::all(), Test::current().map(|test| test.number));
     sessions.retain(|session| session.test == test);
     let ended = move || -> u64 {
-        let all = sessions.iter().filter_map(|session| Some(session.used()?.statistics()));
+        let all = sessions.iter().filter_map(|session| Some(session.opened()?.statistics()));
         all.map(|statistics| statistics.lost + statistics.released).sum()
     };
     lock.call(Kind::Cancellable, async move |session, request| {

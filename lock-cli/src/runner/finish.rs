@@ -178,13 +178,17 @@ async fn conclude(plan: &Plan, work: Work, end: End) -> Result<(Exit, Option<pol
         End::TimedOut => timed_out(plan),
         End::Exit(exit) | End::Interrupted(exit, _) => exit,
     };
-    match released.map_err(|error| error.loss().map(Ended::Lost).ok_or(error)) {
-        Ok(()) => tracing::info!(%name, code = exit.code(), "released the lock"),
-        // COMMAND may have overlapped with another holder, so report the loss instead of a success. If COMMAND failed,
-        // keep its exit code, which already signals a problem.
-        Err(Ok(ended)) if exit == Exit::Code(0) => return Err(lost(name, ended)),
-        Err(Ok(ended)) => drop(lost(name, ended).report()),
-        Err(Err(error)) => return Ok((exit, Some(error))),
+    let Err(error) = released else {
+        tracing::info!(%name, code = exit.code(), "released the lock");
+        return Ok((exit, None));
+    };
+    let Some(loss) = error.loss() else { return Ok((exit, Some(error))) };
+    // COMMAND may have overlapped with another holder, so report the loss instead of a success. If COMMAND failed, keep
+    // its exit code, which already signals a problem.
+    let failure = lost(name, Ended::Lost(loss));
+    if exit == Exit::Code(0) {
+        return Err(failure);
     }
+    failure.report();
     Ok((exit, None))
 }

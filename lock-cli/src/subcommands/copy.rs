@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeSet, convert::identity, path::PathBuf, time::Duration};
 
-use lock_core::__private::location_hash;
-use lock_core::__private::unless_busy;
+use lock_core::__private::{location_hash, release_or_warn, unless_busy};
 use polylock::{ErrorKind, FencingToken, Locks, Name, Options, recipes::Copied};
 
 use crate::{
@@ -109,6 +108,6 @@ async fn copy_all(what: &args::Copy, from: &Locks, to: &Locks) -> Result<u8, Fai
             "other locks can have smaller fencing tokens on {backend} than they had; if you check their tokens, pass their names to `polylock copy`"
         ));
     }
-    unnamed.release().await?;
+    release_or_warn(unnamed).await;
     Ok(code)
 }

@@ -1,5 +1,7 @@
 //! `polylock forget`: removes a job from the list of jobs.
 
+use lock_core::__private::release_or_warn;
+
 use super::manage::{between_runs, no, say};
 use crate::{args, connect::connection::with_locks, output::exit::Failure};
 
@@ -8,7 +10,7 @@ pub(crate) fn forget(what: &args::Forget) -> Result<u8, Failure> {
         let lock = locks.lock(&what.name)?;
         let guard = between_runs(&lock, what.wait).await?;
         let was_listed = lock.forget(&guard).await;
-        guard.release().await?;
+        release_or_warn(guard).await;
         Ok(was_listed?)
     })?;
     if was_listed {

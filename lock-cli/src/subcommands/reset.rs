@@ -1,5 +1,7 @@
 //! `polylock reset`: forgets that a job was done.
 
+use lock_core::__private::release_or_warn;
+
 use crate::{
     args,
     connect::connection::with_locks,
@@ -32,7 +34,7 @@ pub(crate) fn reset(what: &args::Reset) -> Result<u8, Failure> {
             Ok((key, forgotten))
         };
         let result = reset.await;
-        guard.release().await?;
+        release_or_warn(guard).await;
         result
     })?;
     let key = key.map(|key| format!("the key {key:?}"));

@@ -65,9 +65,9 @@ impl Election {
 
     /// Runs `work` whenever this process is the leader, until `stop` resolves.
     ///
-    /// The work usually runs for ever. It is dropped when the leadership is lost or `stop` resolves. If it is lost, or
-    /// if the work returns or panics, this method resigns, waits a second and campaigns again. Each term gets its own
-    /// clone of the closure.
+    /// The work usually runs for ever. It is dropped when the leadership is lost or `stop` resolves. After a lost
+    /// leadership, and if the work returns or panics, this method resigns, waits a second and campaigns again. Each term
+    /// gets its own clone of the closure.
     ///
     /// Give each step of the work a timeout. If the work hangs, its lock is still renewed, and nobody can take over.
     ///

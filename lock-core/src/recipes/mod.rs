@@ -17,7 +17,7 @@ pub(crate) mod jobs;
 mod kept_record;
 mod lock_set;
 mod panics;
-pub(crate) mod scope;
+mod scope;
 
 pub use self::{
     any_lock::AnyLock,

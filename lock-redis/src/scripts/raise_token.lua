@@ -1,6 +1,6 @@
 -- KEYS: the token counter of a lock. ARGV: the floor.
 -- Makes later tokens larger than the floor, and returns 1. Returns 0 if the floor is more than 29 days ahead of the
--- clock, which keeps tokens below 2^53, where the numbers of Lua stop being exact.
+-- clock, so that no floor brings tokens near 2^53, where the numbers of Lua stop being exact.
 local floor, _, now = tonumber(ARGV[1]), microseconds(redis.call('TIME'))
 if floor > now + 2505600000000 then return 0 end
 local last = tonumber(redis.call('GET', KEYS[1]) or 0)

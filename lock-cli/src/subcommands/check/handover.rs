@@ -55,7 +55,8 @@ pub(super) async fn run(clients: &Clients, first: &Locks, second: &Locks) -> Res
             "the fencing token of {name:?} did not grow: {token} followed {last_token}"
         )));
     }
-    next.release().await?;
+    // A loss is no reason to drop the finding, and other steps test for it.
+    next.release().await.or_else(|error| if error.loss().is_some() { Ok(()) } else { Err(error) })?;
     Ok(finding)
 }
 

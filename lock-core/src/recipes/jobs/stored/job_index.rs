@@ -26,8 +26,7 @@ const MORE: &str = "jobs/more";
 
 const SHARDS: u64 = 16;
 
-/// The number of pages to fill under `LOCK` before using shards. Release 0.1.2 can write only this many on Kubernetes
-/// and S3.
+/// The number of pages to fill under `LOCK` before using shards.
 const FIRST_PAGES: usize = 12;
 
 /// The number of pages in a shard. Together, the shards have room for 5,000 names of the maximum length.

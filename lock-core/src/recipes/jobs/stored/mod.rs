@@ -1,5 +1,5 @@
-//! The records of a job, and their formats. Every release of polylock must be able to read the records of every other
-//! release.
+//! The records of a job, and their formats. Every release of polylock must be able to read the records of all earlier
+//! releases.
 
 pub(super) mod history_record;
 pub(crate) mod job_index;

@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// The part that a guard has in its lock.
-pub(crate) enum Hold {
+pub(crate) enum Ownership {
     /// The lock is released with this guard.
     Own(HeldLock),
     /// The lock is released with the last of a scope's guards.
@@ -16,7 +16,7 @@ pub(crate) enum Hold {
     View(Arc<LockState>),
 }
 
-impl Hold {
+impl Ownership {
     pub(crate) fn state(&self) -> &Arc<LockState> {
         match self {
             Self::Own(lock) => lock.state(),
@@ -39,7 +39,7 @@ impl Hold {
     }
 }
 
-impl Deref for Hold {
+impl Deref for Ownership {
     type Target = LockState;
 
     fn deref(&self) -> &LockState {

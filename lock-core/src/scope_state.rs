@@ -1,0 +1,112 @@
+use std::{
+    collections::HashMap,
+    pin::pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::sync::watch;
+
+use crate::{
+    Guard, Name, Result,
+    backend::{Mutex, Shares},
+    engine::HeldLock,
+    ownership::Ownership,
+};
+
+/// The locks that a [`LockScope`](crate::recipes::LockScope) holds or waits for.
+#[derive(Default)]
+pub(crate) struct ScopeState(Mutex<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    by_name: HashMap<Name, Entry>,
+    /// The number of entries that remained after unused entries were last removed.
+    in_use: usize,
+}
+
+/// Announces each acquisition of one lock to the tasks in the scope that are waiting for it.
+type Entry = Arc<watch::Sender<Weak<HeldLock>>>;
+
+impl ScopeState {
+    /// Polls `acquire`, but shares the scope's lock instead as soon as the scope holds it.
+    ///
+    /// Each task waits for itself rather than for the first task of the scope. Every timeout therefore tells a busy
+    /// lock from an outage, exactly as it does outside a scope.
+    pub(crate) async fn share_or(
+        &self,
+        name: &Name,
+        shares: Shares,
+        acquire: impl Future<Output = Result<Guard>>,
+    ) -> Result<Guard> {
+        let entry = self.entry(name);
+        let (mut acquisitions, mut acquire) = (entry.subscribe(), pin!(acquire));
+        let share = |held: &Weak<HeldLock>| held.upgrade().filter(|held| held.claim.shares >= shares);
+        loop {
+            let held = share(&acquisitions.borrow_and_update());
+            if let Some(held) = held {
+                let guard = Guard { lock: Ownership::InScope(held) };
+                guard.ensure(Duration::ZERO)?;
+                return Ok(guard);
+            }
+            let mut guard = tokio::select! {
+                biased;
+                Ok(()) = acquisitions.changed() => continue,
+                guard = &mut acquire => guard?,
+            };
+            if let Ownership::Own(held) = guard.lock {
+                let mut held = Arc::new(held);
+                // Two readers on different threads can both be granted the lock. The scope keeps only the first.
+                entry.send_modify(|known| match share(known).filter(|first| first.ended().is_none()) {
+                    Some(first) => held = first,
+                    None => *known = Arc::downgrade(&held),
+                });
+                guard.lock = Ownership::InScope(held);
+            }
+            return Ok(guard);
+        }
+    }
+
+    /// Returns the entry for this name, creating it if necessary. Removes unused entries whenever the map has doubled
+    /// in size.
+    fn entry(&self, name: &Name) -> Entry {
+        let mut entries = self.0.lock();
+        if entries.by_name.len() > 2 * entries.in_use {
+            entries
+                .by_name
+                .retain(|_, entry| Arc::strong_count(entry) > 1 || entry.borrow().strong_count() > 0);
+            entries.in_use = entries.by_name.len();
+            // Shrink the map, because the next `retain` takes time in proportion to the map's capacity, not its length.
+            entries.by_name.shrink_to_fit();
+        }
+        entries.by_name.entry(name.clone()).or_default().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Locks, memory::Memory};
+
+    #[tokio::test]
+    async fn unused_entries_are_removed_but_not_by_every_acquire() {
+        let (locks, scope) = (Locks::new(Memory::new()).unwrap(), ScopeState::default());
+        let acquire = async |name: String| {
+            let lock = locks.lock(name).unwrap();
+            scope.share_or(lock.name(), Shares::ALL, lock.acquire()).await.unwrap()
+        };
+        let mut held = Vec::new();
+        for number in 0..10 {
+            held.push(acquire(format!("held/{number}")).await);
+        }
+        // Another thread has looked up this entry, but has not acquired its lock yet.
+        let name = Name::new("next").unwrap();
+        let (entry, mut most) = (scope.entry(&name), 0);
+        for number in 0..100 {
+            drop(acquire(format!("dropped/{number}")).await);
+            most = most.max(scope.0.lock().by_name.len());
+        }
+        assert_eq!(most, 2 * (held.len() + 1) + 1);
+        assert!(Arc::ptr_eq(&entry, &scope.entry(&name)));
+    }
+}
