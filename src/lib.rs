@@ -164,7 +164,8 @@ pub use lock_core::{
 /// The function releases the lock before it returns, waiting up to one [`request_timeout`](Options::request_timeout)
 /// for the server. A release that the server does not answer is no error, and is retried in the background.
 ///
-/// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>`, the function does not wait, so that
+/// If the returned value or error is not known to be `Send`, such as a `Box<dyn Error>` or a type parameter without that
+/// bound, the function does not wait, so that
 /// its future can still be spawned. The lock is released in the background then, and a loss that only the release finds
 /// is logged as a warning.
 ///

@@ -65,6 +65,15 @@ impl Guard {
         Self { lock: Ownership::Own(lock) }
     }
 
+    /// Fails for the guard of a scope. A job or a leader relies on excluding every other, even within its process.
+    pub(crate) fn deny_scope(&self, doing: &'static str) -> Result<()> {
+        if matches!(self.lock, Ownership::Own(_)) {
+            return Ok(());
+        }
+        let text = "a job or an election cannot use a reentrant lock; take its lock from `Locks`, not from a `LockScope`";
+        Err(Error::invalid_input(text).during(doing, self.name()))
+    }
+
     /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &Name {
@@ -202,8 +211,8 @@ impl Guard {
     /// Returns [`ErrorKind::Lost`] if the lock is lost, and [`ErrorKind::NotGuaranteed`] if less time is left.
     pub fn ensure(&self, min_remaining: Duration) -> Result<()> {
         let remaining = self.remaining();
-        if let Some(Ended::Lost(loss)) = self.lock.ended() {
-            return Err(loss.into());
+        if let Some(ended) = self.lock.ended() {
+            return Err(ended.for_a_guard_in_use().into());
         }
         if remaining < min_remaining {
             let text = format!("the lock may end in {remaining:?}, but is needed for {min_remaining:?}");
@@ -411,7 +420,8 @@ impl Guard {
 
     /// Releases the lock and waits for the server's answer.
     ///
-    /// In a [scope](crate::recipes::LockScope), only the last guard of a lock releases it.
+    /// In a [scope](crate::recipes::LockScope), only the last guard of a lock releases it. The others do not ask the
+    /// server, so they report only a loss that is already known.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

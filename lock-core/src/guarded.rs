@@ -38,8 +38,7 @@ impl<F: Future> Future for Guarded<F> {
             panic!("polled after completion")
         };
         let poll = match (ended.as_mut().poll(context), enclosing) {
-            (Poll::Ready(Ended::Lost(loss)), _) => Poll::Ready(Err(loss)),
-            // `Released` cannot occur, because nobody releases the guard during the work.
+            (Poll::Ready(ended), _) => Poll::Ready(Err(ended.for_a_guard_in_use())),
             (_, Some(enclosing)) => enclosing.enter(|| work.as_mut().poll(context)).map(Ok),
             (_, None) => work.as_mut().poll(context).map(Ok),
         };

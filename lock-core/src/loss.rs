@@ -32,6 +32,17 @@ pub enum Loss {
     RuntimeGone,
 }
 
+impl Ended {
+    /// Returns the loss that a guard must report if its lock has ended while it is still in use. Such a lock was
+    /// released only if the guard is an `Attempt` that has outlived its run.
+    pub(crate) fn for_a_guard_in_use(self) -> Loss {
+        match self {
+            Self::Lost(loss) => loss,
+            Self::Released => Loss::Revoked,
+        }
+    }
+}
+
 impl fmt::Display for Ended {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -41,12 +41,9 @@ impl ScopeState {
     ) -> Result<Guard> {
         let entry = self.entry(name);
         let (mut acquisitions, mut acquire) = (entry.subscribe(), pin!(acquire));
-        let share = |held: &Weak<HeldLock>| held.upgrade().filter(|held| held.claim.shares >= shares);
         loop {
-            let held = share(&acquisitions.borrow_and_update());
-            if let Some(held) = held {
-                let guard = Guard { lock: Ownership::InScope(held) };
-                guard.ensure(Duration::ZERO)?;
+            let shared = share(&acquisitions.borrow_and_update(), shares)?;
+            if let Some(guard) = shared {
                 return Ok(guard);
             }
             let mut guard = tokio::select! {
@@ -54,16 +51,17 @@ impl ScopeState {
                 Ok(()) = acquisitions.changed() => continue,
                 guard = &mut acquire => guard?,
             };
-            if let Ownership::Own(held) = guard.lock {
-                let mut held = Arc::new(held);
-                // Two readers on different threads can both be granted the lock. The scope keeps only the first.
-                entry.send_modify(|known| match share(known).filter(|first| first.ended().is_none()) {
-                    Some(first) => held = first,
-                    None => *known = Arc::downgrade(&held),
-                });
-                guard.lock = Ownership::InScope(held);
-            }
-            return Ok(guard);
+            let Ownership::Own(held) = guard.lock else { return Ok(guard) };
+            let (held, mut earlier) = (Arc::new(held), Ok(None));
+            // Look again, because a reader may have been lost during the wait, or been granted on another thread.
+            entry.send_modify(|known| {
+                earlier = share(known, shares);
+                if matches!(earlier, Ok(None)) {
+                    *known = Arc::downgrade(&held);
+                }
+            });
+            guard.lock = Ownership::InScope(held);
+            return Ok(earlier?.unwrap_or(guard));
         }
     }
 
@@ -81,6 +79,14 @@ impl ScopeState {
         }
         entries.by_name.entry(name.clone()).or_default().clone()
     }
+}
+
+/// Returns another guard of the scope's lock if it covers these shares. Fails if the lock is lost but still has a guard.
+fn share(held: &Weak<HeldLock>, shares: Shares) -> Result<Option<Guard>> {
+    let Some(held) = held.upgrade() else { return Ok(None) };
+    let guard = Guard { lock: Ownership::InScope(held) };
+    guard.ensure(Duration::ZERO)?;
+    Ok(Some(guard).filter(|guard| guard.lock.claim.shares >= shares))
 }
 
 #[cfg(test)]

@@ -30,7 +30,8 @@ const PROGRAMS: [Program; 7] = [
         let locks = Box::leak(Box::new(blocking::connect(url)?.with_max_hold(Duration::from_secs(1))?));
         let guard = locks.lock("job")?.acquire()?;
         guard.blocking_ended()?;
-        Ok(guard.release().map(drop)?)
+        assert_eq!(guard.release().unwrap_err().loss(), Some(polylock::Loss::MaxHold));
+        Ok(())
     }),
     ("guard", |url| Builder::new_multi_thread().enable_all().build()?.block_on(hold(url))),
     ("attribute", |url| {
@@ -88,7 +89,7 @@ fn a_program_that_ends_leaves_no_lock() {
             .unwrap();
         let has_run = !String::from_utf8_lossy(&output.stdout).contains("test result");
         assert!(output.status.success() && has_run, "{name}: {output:?}");
-        if blocking::connect(&url(None)).unwrap().lock("job").unwrap().try_acquire().unwrap_err().is_busy() {
+        if blocking::connect(&url(None)).unwrap().lock("job").unwrap().try_acquire().is_err() {
             left.push(name);
         }
     }

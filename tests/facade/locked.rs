@@ -142,7 +142,7 @@ impl Checkout for Shop {
     #[polylock::locked("orders/{id}", locks = self.locks, guard = order)]
     async fn pay(&mut self, id: String, amount: &str) -> Result<u64, Box<dyn std::error::Error>> {
         assert_eq!(order.name().as_str(), format!("orders/{id}"));
-        assert!(self.cancel(42).await.unwrap_err().is_busy());
+        assert_eq!(self.cancel(42).await.unwrap_err().kind(), ErrorKind::Deadlock);
         Ok(amount.parse()?)
     }
 }

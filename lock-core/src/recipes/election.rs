@@ -178,6 +178,7 @@ impl Election {
                 Error::invalid_input("the guard belongs to another lock").during("leading", self.lock.name())
             );
         }
+        guard.deny_scope("leading")?;
         let leadership = Leadership { guard, address: Arc::default() };
         leadership.proclaim(address).await?;
         let (lock, value) = (leadership.guard.lock.state().clone(), leadership.address.clone());

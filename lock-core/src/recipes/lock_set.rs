@@ -159,7 +159,7 @@ impl GuardSet {
     ///
     /// # Errors
     ///
-    /// Returns the [`Loss`] if any of the locks is lost before `work` finishes.
+    /// Returns the [`Loss`] if it has cancelled `work`, as [`Guard::run`] does.
     ///
     /// # Cancel safety
     ///

@@ -17,7 +17,7 @@ async fn requests_and_losses_are_logged_without_the_owner() {
     guard.ended().await;
     let shown = format!("{guard:?} {lock:?} {locks:?}");
     // The lock is lost, so its claim is released in the background. Sleep until that release has been logged.
-    guard.release().await.unwrap();
+    guard.release().await.unwrap_err();
     tokio::time::sleep(secs(1)).await;
 
     let text = log.text() + &shown;

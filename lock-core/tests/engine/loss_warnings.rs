@@ -23,42 +23,41 @@ fn warnings(log: &Log) -> usize {
     log.text().matches("lost the lock").count()
 }
 
-/// Holds a lock while `work` runs, and returns the number of warnings.
-async fn warnings_of(end: End, releases: &[Injection], work: impl FnOnce(&World, &Name)) -> usize {
+/// Holds a lock while `work` runs, and returns the number of warnings and whether the caller got the loss.
+async fn warnings_of(end: End, releases: &[Injection], work: impl FnOnce(&World, &Name)) -> (usize, bool) {
     let (log, _default) = Log::start(Level::WARN);
     let world = World::new();
     let (locks, script) = world.client();
     releases.iter().for_each(|injection| script.next(RequestKind::Release, *injection));
     let lock = locks.lock("x").unwrap();
-    if end == End::RunWithin {
+    let result = if end == End::RunWithin {
         let work = async |_: &_| {
             work(&world, lock.name());
-            Ok::<_, Error>(7)
+            Ok::<_, Error>(())
         };
-        assert_eq!(lock.run_within(secs(1), work).await.unwrap(), 7);
+        lock.run_within(secs(1), work).await
     } else {
         let guard = lock.acquire().await.unwrap();
         work(&world, lock.name());
-        if end == End::Release {
-            let _ = guard.release().await;
-        }
-    }
+        if end == End::Release { guard.release().await } else { Ok(()) }
+    };
     sleep(2 * TTL).await;
-    warnings(&log)
+    (warnings(&log), result.is_err_and(|error| error.loss().is_some()))
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loss_that_the_release_finds_is_logged_unless_it_is_returned() {
     for end in ENDS {
         let warnings = warnings_of(end, &[], |world, name| assert!(world.store.revoke(name))).await;
-        assert_eq!(warnings, usize::from(end != End::Release), "{end:?}");
+        assert_eq!(warnings, if end == End::Drop { (1, false) } else { (0, true) }, "{end:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loss_just_after_the_grant_is_logged_once() {
     for end in ENDS {
-        assert_eq!(warnings_of(end, &[], |world, _| world.clock.suspend(2 * TTL)).await, 1, "{end:?}");
+        let warnings = warnings_of(end, &[], |world, _| world.clock.suspend(2 * TTL)).await;
+        assert_eq!(warnings, (1, end != End::Drop), "{end:?}");
     }
 }
 
@@ -66,7 +65,7 @@ async fn a_loss_just_after_the_grant_is_logged_once() {
 async fn a_repeated_release_is_no_loss() {
     for end in ENDS {
         for injection in [Injection::Pass, Injection::LoseReply, Injection::HangAfter] {
-            assert_eq!(warnings_of(end, &[injection], |_, _| ()).await, 0, "{end:?}, {injection:?}");
+            assert_eq!(warnings_of(end, &[injection], |_, _| ()).await, (0, false), "{end:?}, {injection:?}");
         }
     }
 }

@@ -56,7 +56,7 @@ async fn a_loss_that_only_the_release_shows_is_reported() {
     let (locks, seen) = observed(&world.client().0);
     let guard = locks.lock("a").unwrap().acquire().await.unwrap();
     world.store.release(&Claim::new(guard.name().clone(), guard.owner(), TTL)).await.unwrap();
-    guard.release().await.unwrap();
+    guard.release().await.unwrap_err();
     assert_next(&seen, &[("a", Acquired, 0), ("a", Lost(Loss::Revoked), 0)]);
 }
 

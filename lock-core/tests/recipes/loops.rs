@@ -213,7 +213,9 @@ async fn an_attempt_acts_as_the_guard_until_its_run_ends() {
     };
     lock.repeat_mut(&every_minute(), sleep(MINUTE), work).await.unwrap();
     assert_eq!(lock.read_record().await.unwrap().unwrap().value, b"line 5000");
-    assert!(!kept.as_ref().unwrap().is_held() && lock.try_acquire().await.is_ok());
+    let (kept, _next) = (kept.unwrap(), lock.try_acquire().await.unwrap());
+    assert_eq!(kept.ensure(Duration::ZERO).unwrap_err().kind(), ErrorKind::Lost);
+    assert!(kept.run(async { panic!("this runs without the lock") }).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,9 @@
 //! Tests that the locks of a scope are reentrant, and otherwise behave as any other lock does.
 
-use lock_core::{Error, ErrorKind, Loss};
+use lock_core::{
+    Error, ErrorKind, Loss,
+    recipes::{Election, Slot},
+};
 use tokio::time::{Instant, sleep};
 
 use crate::support::{
@@ -67,4 +70,26 @@ async fn a_reader_in_a_scope_reads_again_behind_a_writer_but_does_not_become_one
     assert_eq!(again.unwrap().owner(), reader.owner());
     let upgrade = lock.shared().run_within(secs(1), async |_| lock.acquire().await).await;
     assert_eq!(upgrade.unwrap_err().kind(), ErrorKind::Deadlock);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_reader_does_not_become_a_writer() {
+    let lock = World::new().client().0.scope().lock("a").unwrap();
+    let _reader = lock.shared().with_max_hold(secs(1)).unwrap().acquire().await.unwrap();
+    // The first wait outlasts the reader's lease, and the second one begins after it.
+    for _ in 0..2 {
+        assert_eq!(lock.acquire_within(secs(600)).await.unwrap_err().loss(), Some(Loss::MaxHold));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_and_elections_refuse_the_lock_of_a_scope() {
+    let lock = World::new().client().0.scope().lock("a").unwrap();
+    let job = lock.once(&Slot::key("v1").unwrap()).await.unwrap_err();
+    for error in [job, Election::new(lock).campaign("here").await.unwrap_err()] {
+        assert!(
+            error.kind() == ErrorKind::InvalidInput && error.to_string().contains("LockScope"),
+            "{error}"
+        );
+    }
 }
