@@ -115,7 +115,8 @@ async fn a_reader_that_does_not_wait_finds_the_lock_busy_behind_a_writer_of_its_
     let name = test.name();
     let reader = client.lock(&name).shared();
     let _first = reader.acquire().await?;
-    let _writer = client.waiting(&name).await;
+    let _writer = client.start_waiting(&name);
+    until(&test, "the writer's wait", || client.locks.statistics().waiting == 1).await?;
     let second = test.within(10.0, "the second reader's answer", reader.try_acquire()).await?;
     assert!(unless_busy(second)?.is_none(), "a reader has overtaken a waiting writer");
     Ok(())
