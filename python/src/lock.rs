@@ -1,6 +1,6 @@
 use std::{slice, sync::Arc, time::Duration};
 
-use lock_core::__private::{release_or_warn, unless_busy};
+use lock_core::__private::{release_or_warn, retry_after, unless_busy};
 use polylock::{
     Name,
     backend::{Moment, Shares},
@@ -289,9 +289,13 @@ impl Request {
 
     /// Works like [`lock`](Self::lock), but if the caller may wait, it leaves an outage to the engine, which retries.
     pub(crate) async fn lock_to_wait_for(&self, session: &Session) -> polylock::Result<polylock::Lock> {
+        let since = Moment::now();
         match self.lock(session).await {
             Err(error) if error.is_transient() && self.wait != Some(Duration::ZERO) => {
                 warn!(name = %self.name, %error, "could not connect; trying again");
+                if let Some(delay) = retry_after(&error) {
+                    tokio::time::sleep(self.time_left(since).map_or(delay, |left| left.min(delay))).await;
+                }
                 self.lazy_lock(session)
             }
             lock => lock,
