@@ -69,7 +69,6 @@ pub(super) async fn finish(
             }
         }
     };
-    let (exit, release_error) = concluded?;
     // Wait until the job has been added to the list of jobs. A repeating plan need not wait, because it keeps its
     // connection and lists the job in the background.
     if let Some(listed) =
@@ -80,6 +79,7 @@ pub(super) async fn finish(
             _ = signals.next() => is_signalled = true,
         }
     }
+    let (exit, release_error) = concluded?;
     let Some(error) = release_error else { return Ok(exit) };
     // Do not retry after a signal: its sender expects a prompt exit.
     // A repeating plan keeps its connection, so the release goes on in the background.

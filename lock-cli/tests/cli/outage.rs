@@ -58,23 +58,23 @@ fn the_lock_is_released_when_the_server_is_back() {
 #[test]
 #[ignore = "needs a server: run `cargo xtask test`"]
 fn a_failed_job_is_listed_even_if_its_first_release_fails() {
-    let (dir, redis) = (TestDir::new(), Redis::start());
-    let url = redis.url() + "?ttl=1h";
-    let start = |arguments: &[&str]| Process::start(&mut run_at(&url, &dir.path(""), arguments));
-    let mut list = start(&["polylock.jobs", "--", "sh", "-c", "touch busy; exec sleep 600"]);
-    until("the list is busy", || dir.path("busy").exists());
-    let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done; exit 3";
-    let mut run = start(&["n", "--once=v1", "--", "sh", "-c", script]);
-    until("the lock is held", || dir.path("held").exists());
-    // The history can still be written, because only a release deletes a key.
-    redis.ask("ACL SETUSER default -del");
-    fs::write(dir.path("enough"), "").unwrap();
-    until("the release is refused", || redis.ask("ACL LOG").contains("del"));
-    redis.ask("ACL SETUSER default +del");
-    list.signal(Signal::TERM);
-    assert_eq!((list.code(), run.code()), (Some(143), Some(3)));
-    let (_, jobs) = ask(&url, &["jobs", "--json"]);
-    assert!(jobs.contains(r#""name":"n""#), "{jobs}{}", run.errors());
+    end_a_job_while_the_list_is_busy(3, 3, |dir, redis| {
+        // The history can still be written, because only a release deletes a key.
+        redis.ask("ACL SETUSER default -del");
+        end_command(dir);
+        until("the release is refused", || redis.ask("ACL LOG").contains("del"));
+        redis.ask("ACL SETUSER default +del");
+    });
+}
+
+#[test]
+#[ignore = "needs a server: run `cargo xtask test`"]
+fn a_job_is_listed_even_if_its_lock_is_lost() {
+    end_a_job_while_the_list_is_busy(0, 79, |dir, redis| {
+        assert!(redis.ask("DEL polylock:{n}").starts_with(":1"));
+        end_command(dir);
+        until("the loss is recorded", || ask(&redis.url(), &["jobs", "n"]).1.contains("lost"));
+    });
 }
 
 #[test]
@@ -107,12 +107,10 @@ fn a_signal_during_the_first_release_keeps_the_code_of_command_too() {
 fn a_signal_during_the_release_does_not_hide_a_loss() {
     let (dir, redis) = (TestDir::new(), Redis::start());
     let url = format!("{}?ttl=1h&request_timeout=1m", redis.url());
-    let script = "touch held; while ! [ -e enough ]; do sleep 0.01; done";
-    let mut run = Process::start(&mut run_at(&url, &dir.path(""), &["n", "--", "sh", "-c", script]));
-    until("the lock is held", || dir.path("held").exists());
+    let mut run = start_command(&dir, &url, &[], 0);
     redis.ask("FLUSHALL");
     redis.ask("CLIENT PAUSE 60000 WRITE");
-    fs::write(dir.path("enough"), "").unwrap();
+    end_command(&dir);
     until("the release waits", || redis.ask("INFO clients").contains("blocked_clients:1"));
     let since = Instant::now();
     run.signal(Signal::TERM);
@@ -143,12 +141,37 @@ fn end_command_during_an_outage(
     code: u8,
 ) -> Process {
     let url = format!("{}?ttl=1h&request_timeout={request_timeout}", redis.url());
-    let script = format!("touch held; while ! [ -e enough ]; do sleep 0.01; done; exit {code}");
-    let arguments = [&["n", "-v"], options, &["--", "sh", "-c", &script]].concat();
-    let run = Process::start(&mut run_at(&url, &dir.path(""), &arguments));
-    until("the lock is held", || dir.path("held").exists());
+    let run = start_command(dir, &url, options, code);
     // A replica keeps its data and refuses all writes, as in a failover.
     redis.ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
-    fs::write(dir.path("enough"), "").unwrap();
+    end_command(dir);
     run
+}
+
+/// Lets `end` finish a new job that could not be listed yet. Then frees the list, and checks that the job is in it.
+fn end_a_job_while_the_list_is_busy(code: u8, expected_code: i32, end: impl FnOnce(&TestDir, &Redis)) {
+    let (dir, redis) = (TestDir::new(), Redis::start());
+    let url = redis.url() + "?ttl=1h";
+    let arguments = ["polylock.jobs", "--", "sh", "-c", "touch busy; exec sleep 600"];
+    let mut list = Process::start(&mut run_at(&url, &dir.path(""), &arguments));
+    until("the list is busy", || dir.path("busy").exists());
+    let mut run = start_command(&dir, &url, &["--once=v1"], code);
+    end(&dir, &redis);
+    list.signal(Signal::TERM);
+    assert_eq!((list.code(), run.code()), (Some(143), Some(expected_code)));
+    let (_, jobs) = ask(&url, &["jobs", "--json"]);
+    assert!(jobs.contains(r#""name":"n""#), "{jobs}{}", run.errors());
+}
+
+/// Starts a COMMAND that holds the lock `n` until [`end_command`] makes it exit with `code`.
+fn start_command(dir: &TestDir, url: &str, options: &[&str], code: u8) -> Process {
+    let script = format!("touch held; while ! [ -e enough ]; do sleep 0.01; done; exit {code}");
+    let arguments = [&["n", "-v"], options, &["--", "sh", "-c", &script]].concat();
+    let run = Process::start(&mut run_at(url, &dir.path(""), &arguments));
+    until("the lock is held", || dir.path("held").exists());
+    run
+}
+
+fn end_command(dir: &TestDir) {
+    fs::write(dir.path("enough"), "").unwrap();
 }
