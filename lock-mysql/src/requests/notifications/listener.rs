@@ -30,8 +30,14 @@ const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How far each read of hand-overs overlaps the previous read. A transaction reads the clock before it commits, so its
 /// hand-over can become visible with an earlier timestamp. The overlap must outlast a slow commit or a stall of the
-/// server. It costs little, because a read returns only the locks that the process still holds.
+/// server. It usually costs little, because a read returns only the locks that the process still holds.
 const OVERLAP: Duration = Duration::from_secs(5);
+
+/// The overlap after a read of more than [`MANY_ROWS`] rows. A process that is handed thousands of locks would otherwise
+/// read all of them again for each new one.
+const SHORT_OVERLAP: Duration = Duration::from_millis(500);
+
+const MANY_ROWS: usize = 64;
 
 /// The number of the statement in `wait.sql` that returns the hand-overs.
 const READ: usize = 3;
@@ -45,6 +51,8 @@ pub(super) struct Listener {
     taken: SessionLock,
     /// See [`MIN_READ_TIMEOUT`].
     read_timeout: Duration,
+    /// The overlap of the next read. See [`OVERLAP`].
+    overlap: Duration,
     /// The owners that the last read has returned, if a proxy holds back results. A request then ends as soon as it
     /// finds any other owner. That costs one more request for each hand-over, so direct connections do without it.
     known: Option<Vec<Owner>>,
@@ -66,6 +74,7 @@ impl Listener {
                 connection: connection.mysql,
                 taken,
                 read_timeout,
+                overlap: OVERLAP,
                 known: None,
             },
             blocker,
@@ -150,8 +159,8 @@ impl Shared {
     /// Wakes the claims that were handed a lock since `last_read`, and then waits for the next notification.
     async fn wait(&self, listener: &mut Listener, last_read: &mut Moment) -> Result<(), Failure> {
         let now = Moment::now();
-        let lately = now.saturating_since(*last_read) + OVERLAP;
-        let Listener { lock, connection, taken, read_timeout, known } = listener;
+        let Listener { lock, connection, taken, read_timeout, overlap, known } = listener;
+        let lately = now.saturating_since(*last_read) + *overlap;
         let text =
             self.statements.wait(lock, taken, lately, self.shares_exist.load(SeqCst), known.as_deref());
         let mut answers = connection.fetch_many(sqlx::raw_sql(text));
@@ -183,6 +192,7 @@ impl Shared {
                     if statements == READ {
                         self.notify_subscribers(&rows, now)?;
                         *last_read = now;
+                        *overlap = if rows.len() > MANY_ROWS { SHORT_OVERLAP } else { OVERLAP };
                         if let Some(known) = known {
                             *known = rows.iter().map(owner_in).collect::<Result<_, _>>()?;
                         }
