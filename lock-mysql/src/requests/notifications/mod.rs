@@ -15,7 +15,9 @@
 //!
 //! For shared claims, the nonce is stored in each claim's own row, because one transaction can admit many claims.
 //!
-//! Notifications can be lost, so a waiting claim also repeats its acquire periodically.
+//! Notifications can be lost, so a waiting claim also repeats its acquire periodically. In particular, if two senders
+//! find the same listener, the second `KILL QUERY` can arrive between two statements of its next request. MariaDB then
+//! announces further results but never sends them, and the process polls until that request times out after a minute.
 
 mod listener;
 mod notify;
