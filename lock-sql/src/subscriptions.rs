@@ -60,11 +60,6 @@ impl<L: Clone + PartialEq, S> Subscriptions<L, S> {
         self.state.lock().subscribers.remove(&owner).map(|(_, subscriber)| subscriber)
     }
 
-    /// Returns `true` if no claim waits.
-    pub fn is_empty(&self) -> bool {
-        self.state.lock().subscribers.is_empty()
-    }
-
     /// Returns the current listener, if there is one.
     pub fn listener(&self) -> Option<L> {
         self.state.lock().listener.clone()
@@ -150,10 +145,9 @@ mod tests {
         let _third = subscriptions.subscribe(owner, "third");
         assert!(!subscriptions.close_if_unused());
         subscriptions.set_ended(&6, Moment::now());
-        assert!(!subscriptions.is_empty(), "that was another listener");
+        let is_empty = || subscriptions.state.lock().subscribers.is_empty();
+        assert!(!is_empty(), "that was another listener");
         subscriptions.set_ended(&7, Moment::now());
-        assert!(
-            subscriptions.is_empty() && subscriptions.listener().is_none() && !subscriptions.may_connect()
-        );
+        assert!(is_empty() && subscriptions.listener().is_none() && !subscriptions.may_connect());
     }
 }

@@ -1,7 +1,7 @@
 -- Returns the locks that were recently handed to this process.
 --
 -- Recent rows are selected by time, so a hand-over can be returned twice. It can be missed if the clock was changed,
--- or if its commit or this request is delayed by more than `OVERLAP`.
+-- or if its commit or this request is delayed by more than the listener's overlap (see `OVERLAP`).
 SELECT owner, fence, CAST(TIMESTAMPDIFF(MICROSECOND, UTC_TIMESTAMP(6), deadline) AS SIGNED)
 FROM `polylock`
 WHERE nonce = ?

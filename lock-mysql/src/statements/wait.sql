@@ -7,7 +7,11 @@ DO RELEASE_LOCK(?);
 
 -- The repeats last at least 63 ms (see `RETRY_PAUSES`). A listener that takes longer to get its user-level lock back
 -- may have missed them all, so it waits only for a second. Not waiting at all would burden an overloaded server.
-SET @repeats_end = SYSDATE(6) + INTERVAL 60000 MICROSECOND;
+--
+-- If two clients find the listener at once, the second KILL QUERY can arrive between two statements of the next request.
+-- The server then announces further results, but never sends them. The listener cannot tell that from an ordinary wait,
+-- but the server sees an idle session. It closes that session after `wait_timeout`, and the client opens a new listener.
+SET @repeats_end = SYSDATE(6) + INTERVAL 60000 MICROSECOND, wait_timeout = 1;
 
 -- The client inserts `hand_overs.sql` here. Behind a proxy that holds back results, it adds `wait_timeout.sql`.
 ?;

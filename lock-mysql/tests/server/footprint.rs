@@ -151,7 +151,7 @@ mod full {
         firewall.forget_connections();
         // Drop the client, or it would replace its connections. The firewall keeps the server from seeing them close.
         drop((forgotten, notification));
-        // The listener's statement runs for a minute before its `wait_timeout` begins.
+        // Wait well beyond the longest `wait_timeout`, which is 90 seconds.
         tokio::time::sleep(Duration::from_secs(150)).await;
         until("exactly the sessions of the other client are left", || sessions() == living).await;
     }

@@ -1,15 +1,16 @@
-//! Tests hand-overs that happen while the listener cannot be interrupted.
+//! Tests hand-overs and interruptions that happen while the listener is not waiting.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use lock_core::backend::{Backend, Shares};
 use lock_mysql::MysqlBackend;
-use sqlx::{Connection, Executor};
+use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection};
 use tokio::time::{sleep, timeout};
 
 use crate::{
     proxies::proxy,
-    support::{Kind, Server, TIMEOUT, held, lasting, subscribed, until},
+    support::{Kind, Server, Session, TIMEOUT, held, lasting, subscribed, until},
 };
 
 const STALL: &str = "DO GET_LOCK('stall', 300)";
@@ -49,4 +50,28 @@ async fn a_listener_that_stalls_after_its_read_misses_no_hand_over(kind: Kind) {
         timeout(TIMEOUT / 2, notification).await.expect("no notification");
         held(&stalling, &waiter).await;
     }
+}
+
+on_both!(interruptions_between_its_statements_do_not_silence_a_listener);
+/// A server that is interrupted between two statements announces further results, but never sends them.
+async fn interruptions_between_its_statements_do_not_silence_a_listener(kind: Kind) {
+    let server = Server::start(kind, &[]);
+    let (backend, other) = (server.backend().await, server.backend().await);
+    let (holder, waiter) = (lasting("a"), lasting("a"));
+    held(&other, &holder).await;
+    let notification = subscribed(&backend, &waiter).await;
+    until("the listener waits", || server.listeners() == 1).await;
+    let kill = format!("KILL QUERY {}", server.sessions(Session::is_listener)[0].id);
+    let interrupt = async |_| {
+        let mut connection = MySqlConnection::connect(&server.url()).await.unwrap();
+        for _ in 0..3000 {
+            // This fails once the listener has been replaced.
+            let _ = connection.execute(AssertSqlSafe(kill.as_str())).await;
+        }
+    };
+    join_all((0..3).map(interrupt)).await;
+    other.release(&holder).await.unwrap();
+    // The listener's request times out only after a minute.
+    timeout(TIMEOUT / 2, notification).await.expect("no notification");
+    held(&backend, &waiter).await;
 }

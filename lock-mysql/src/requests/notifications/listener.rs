@@ -130,17 +130,12 @@ impl Listen for Shared {
 
 impl Shared {
     /// Waits for notifications until the connection breaks, or there are no subscribers for a while.
+    ///
+    /// Each request follows the previous one immediately, because the server closes an idle listener. See `wait.sql`.
     async fn listen(&self, listener: &mut Listener) -> Result<(), Failure> {
         let mut last_read = Moment::now();
         let longest = WAIT + self.pool.connector().timeout();
         loop {
-            if self.subscriptions.is_empty() {
-                let subscribed = timeout(KEEP_OPEN, self.subscribed.notified()).await;
-                if subscribed.is_err() && self.subscriptions.close_if_unused() {
-                    return Ok(());
-                }
-                continue;
-            }
             tokio::select! {
                 waited = timeout(longest, self.wait(listener, &mut last_read)) => match waited {
                     // An interruption is expected: it is either a notification or the server's statement timeout.

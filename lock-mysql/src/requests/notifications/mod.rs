@@ -15,9 +15,7 @@
 //!
 //! For shared claims, the nonce is stored in each claim's own row, because one transaction can admit many claims.
 //!
-//! Notifications can be lost, so a waiting claim also repeats its acquire periodically. In particular, if two senders
-//! find the same listener, the second `KILL QUERY` can arrive between two statements of its next request. MariaDB then
-//! announces further results but never sends them, and the process polls until that request times out after a minute.
+//! Notifications can be lost, so a waiting claim also repeats its acquire periodically.
 
 mod listener;
 mod notify;
@@ -35,7 +33,7 @@ use lock_core::{
     backend::{Claim, Grant, Owner},
 };
 use lock_sql::{__private::ListenerHandle, is_shared};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 use crate::{
     connection::pool::Pool, requests::contended_names::ContendedNames, session_lock::SessionLock,
@@ -55,7 +53,6 @@ struct Shared {
     statements: Arc<Statements>,
     contended: Arc<ContendedNames>,
     subscriptions: Arc<lock_sql::Subscriptions<SessionLock, Subscriber>>,
-    subscribed: Notify,
     /// Whether the listener can read the table of shared claims.
     shares_exist: AtomicBool,
 }
@@ -87,7 +84,6 @@ impl Notifications {
             statements,
             contended,
             subscriptions: Arc::default(),
-            subscribed: Notify::new(),
             shares_exist: AtomicBool::new(false),
         };
         Self { shared: Arc::new(shared), handle: ListenerHandle::default() }
@@ -113,7 +109,6 @@ impl Notifications {
         let (notify, notified) = oneshot::channel();
         let subscriber = Subscriber { name: claim.name.clone(), lease: claim.lease, is_shared, notify };
         let subscription = self.shared.subscriptions.subscribe(claim.owner, subscriber)?;
-        self.shared.subscribed.notify_one();
         Some(Subscription { subscription, notified })
     }
 
