@@ -60,10 +60,11 @@ mod full {
         });
         clients.during_restore(|| {
             let output = server.client().arg("locks").stdin(File::open(&dump).unwrap()).output().unwrap();
+            // The client repeats a failed statement, which can contain binary owners.
+            let errors = String::from_utf8_lossy(&output.stderr);
             // As the manual warns, a running client can create a table or a row before the restore does.
-            let is_overtaken = ["already exists", "Duplicate entry"]
-                .iter()
-                .any(|error| text(&output.stderr).contains(error));
+            let is_overtaken =
+                ["already exists", "Duplicate entry"].iter().any(|error| errors.contains(error));
             assert!(output.status.success() || is_overtaken, "{output:?}");
         });
     }
