@@ -8,7 +8,7 @@ use lock_core::{
 };
 use tokio::task::JoinSet;
 
-use super::support::{held_throughout, medium_lease_options};
+use super::support::{held_throughout, medium_lease_options, medium_ttl};
 use crate::{
     Need, Test,
     case::{Case, Failure, Outcome, case},
@@ -180,7 +180,7 @@ async fn fractions_of_a_millisecond_are_rounded_up(test: Test) -> Outcome {
     };
     expect!(renewed.length >= claim.lease);
 
-    let ttl = test.ttls(1.5) + fraction;
+    let ttl = medium_ttl(&test) + fraction;
     let client = test.client_with(medium_lease_options(&test).with_ttl(ttl)).await?;
     let held = client.acquire(&test.name()).await?;
     // Subtract the default drift and margin, as the engine does.
