@@ -46,7 +46,7 @@ pub(crate) const ALL: [driver::Driver; 3] = [
     driver::Driver {
         kind: Kind::Peer,
         name: "zookeeper-client LockClient",
-        version: "0.11.2",
+        version: "0.11.3",
         lacks: |_| None,
         open: |target| {
             Box::pin(open(target, |driver, acls, path| {
