@@ -132,25 +132,24 @@ impl Sender {
         let (mut delays, mut retries) = (fast_delays(), retry_delays());
         let mut sponsor_request: Option<RecordNotification> = None;
         loop {
-            let delay = {
+            let (delay, has_failed) = {
                 let (state, now) = (roll_call.state.lock(), clock.now());
-                match &state.member {
+                let has_failed = state.failure.is_some();
+                let delay = match &state.member {
                     member if !member.is_enrolled() => None,
-                    member if state.failure.is_some() => {
-                        Some(retries.delay().min(member.longest_retry_delay(now)))
-                    }
+                    member if has_failed => Some(retries.delay().min(member.longest_retry_delay(now))),
                     member if member.polls_fast(now) => Some(delays.delay()),
                     member => {
                         delays.reset();
                         Some(member.period().mul_f64(1.0 - random_part() / 10.0))
                     }
-                }
+                };
+                (delay, has_failed)
             };
-            // A failed attempt ends its own connection, which must not cut the delay short.
-            let has_failed = roll_call.state.lock().failure.is_some();
             tokio::select! {
                 biased;
                 () = roll_call.beat_now.notified() => {}
+                // A failed attempt ends its own connection, which must not cut the delay short.
                 () = renew_signal.notified(), if !has_failed => {}
                 Some(()) = OptionFuture::from(sponsor_request.as_mut()) => sponsor_request = None,
                 () = self.joined.notified() => continue,
