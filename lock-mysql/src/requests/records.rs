@@ -29,7 +29,7 @@ const FORMAT: i64 = 1;
 const PREPARE_AFTER: u64 = 32;
 
 /// How long prepared writes rely on the check of the tables, which only the transaction includes.
-const TABLE_CHECK_LASTS: Duration = Duration::from_secs(1);
+const WRITES_SKIP_CHECK_FOR: Duration = Duration::from_secs(1);
 
 /// What a client remembers of its requests for records.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ impl RecordRequests for Requests {
         }
         let (connection, rows) = read(connection, self.statements.write_record(claim, write)).await?;
         connection.put_back();
-        *self.records.checked_until.lock() = began + TABLE_CHECK_LASTS;
+        *self.records.checked_until.lock() = began + WRITES_SKIP_CHECK_FOR;
         self.records.has_seen_table.store(true, Relaxed);
         let row = rows.first().ok_or_else(unexpected_answer)?;
         let (holds, written): (i64, i64) = (row.try_get_unchecked(0)?, row.try_get_unchecked(2)?);

@@ -23,7 +23,7 @@ use crate::{
 
 /// How long inserts leave out the check of the tables after it has passed. The check slows down a stream of new names
 /// even when it skips the catalog, and the insert has its own guard against a missing primary key.
-const TABLE_CHECK_LASTS: Duration = Duration::from_millis(50);
+const INSERTS_SKIP_CHECK_FOR: Duration = Duration::from_millis(50);
 
 type Updated = Result<(PooledConnection, MySqlQueryResult), Failure>;
 
@@ -65,7 +65,7 @@ impl Requests {
         let (connection, token) = self.answer_or_kill(connection, pending, request, put_back).await?;
         connection.put_back();
         if must_check {
-            *self.table_check_due.lock() = began + TABLE_CHECK_LASTS;
+            *self.table_check_due.lock() = began + INSERTS_SKIP_CHECK_FOR;
         }
         Ok(token)
     }
