@@ -139,9 +139,9 @@ fn without_empty_lines(mut table: Table, labels: usize) -> Table {
 /// Returns the contenders that have any figure, by server and with polylock first. *raw* is left out, because it is no
 /// lock that users could choose.
 fn contenders(results: &Results) -> Vec<Contender> {
-    let mut measured: Vec<_> =
-        results.measurements.iter().filter(|it| matches!(it.outcome, Outcome::Measured(_))).collect();
-    measured.retain(|it| it.contender.kind != Kind::Raw);
+    let is_shown =
+        |it: &&Measurement| it.contender.kind != Kind::Raw && matches!(it.outcome, Outcome::Measured(_));
+    let mut measured: Vec<_> = results.measurements.iter().filter(is_shown).collect();
     measured.sort_by_key(|it| (it.server, it.contender.kind, &it.contender.name));
     let chunks =
         measured.chunk_by(|one, other| one.server == other.server && one.contender == other.contender);
