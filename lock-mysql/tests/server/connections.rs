@@ -1,7 +1,7 @@
 //! Tests when connections are opened, kept and closed.
 
 use lock_conformance::relay::Relay;
-use lock_core::backend::{Backend, Renewal};
+use lock_core::backend::{Backend, Claim, Renewal, Shares};
 use lock_mysql::MysqlBackend;
 
 use crate::{
@@ -65,20 +65,30 @@ async fn a_release_follows_a_late_answer_on_its_connection(kind: Kind) {
 
 on_both!(a_release_with_a_late_answer_is_one_request);
 async fn a_release_with_a_late_answer_is_one_request(kind: Kind) {
+    release_with_a_late_answer(kind, lasting("a"), "polylock", "Com_update").await;
+}
+
+on_both!(a_release_of_shares_with_a_late_answer_is_one_request);
+async fn a_release_of_shares_with_a_late_answer_is_one_request(kind: Kind) {
+    release_with_a_late_answer(kind, lasting("a").sharing(Shares::ONE), "polylock_share", "Com_commit").await;
+}
+
+/// Checks that a release and its retry together raise the server's `counter` of statements by one.
+async fn release_with_a_late_answer(kind: Kind, ours: Claim, table: &str, counter: &str) {
     let server = Server::start(kind, &[]);
     server.sql("ALTER USER 'locks'@'127.0.0.1' WITH MAX_USER_CONNECTIONS 2");
     let relay = Relay::to(format!("127.0.0.1:{}", server.port)).await;
     let url = format!("mysql://locks:s3cr3t@{}/app?tls=off&connect_timeout=30", relay.address);
-    let (backend, ours) = (connect(&url).await.unwrap(), lasting("a"));
+    let backend = connect(&url).await.unwrap();
     held(&backend, &ours).await;
-    let before = server.status("Com_update");
+    let before = server.status(counter);
     relay.hold_answers(true);
-    let is_free = || server.sql("SELECT COUNT(owner) FROM polylock").trim() == "0";
+    let is_free = || server.sql(&format!("SELECT COUNT(owner) FROM {table}")).trim() == "0";
     tokio::select! {
         answer = backend.release(&ours) => panic!("{answer:?}"),
         () = until("the lock is free", is_free) => {}
     }
     relay.hold_answers(false);
     until_answered(|| backend.release(&ours)).await;
-    assert_eq!(server.status("Com_update"), before + 1);
+    assert_eq!(server.status(counter), before + 1);
 }
