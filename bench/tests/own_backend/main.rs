@@ -40,8 +40,18 @@ fn is_measured_beside_redis(workloads: &[Workload]) -> Result<(), Failed> {
     let names: Vec<_> = results.servers.iter().map(|server| &server.backend).collect();
     assert_eq!(names, ["hash", "redis"]);
     let ours: Vec<_> = results.measurements.iter().filter(|it| it.contender.kind == Kind::Ours).collect();
-    let measured = ours.iter().filter(|it| matches!(it.outcome, Outcome::Measured(_)));
-    assert_eq!(measured.count(), 2 * workloads.len(), "{ours:#?}");
+    assert_eq!(ours.len(), 2 * workloads.len(), "{ours:#?}");
+    for it in ours {
+        match (names[it.server].as_str(), it.workload, &it.outcome) {
+            ("hash", Workload::Readers, outcome) => {
+                assert!(
+                    matches!(outcome, Outcome::Absent(why) if why.contains("no shared locks")),
+                    "{it:#?}"
+                );
+            }
+            (.., outcome) => assert!(matches!(outcome, Outcome::Measured(_)), "{it:#?}"),
+        }
+    }
     assert_eq!(server.command(&["KEYS", "*"])?.trim(), "polylock:server-marker");
     Ok(())
 }
