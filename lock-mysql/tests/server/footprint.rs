@@ -141,7 +141,8 @@ mod full {
         holder.lease = Duration::from_secs(600);
         held(&alive, &holder).await;
         let _alive = subscribed(&alive, &lasting("a")).await;
-        until("both pools and the listener", || server.connections() == 4).await;
+        let of_listener = if kind == Kind::MariaDb { 2 } else { 1 };
+        until("both pools and the listener", || server.connections() == 2 + of_listener).await;
         let living = sessions();
 
         let firewall = Firewall::to(format!("127.0.0.1:{}", server.port)).await;
