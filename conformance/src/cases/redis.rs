@@ -134,7 +134,7 @@ async fn eviction_lets_two_hold_and_tokens_grow(test: Test) -> Outcome {
     let raw = test.raw_client().await?;
     let name = test.name();
     let first = raw.held(&test.long_claim(&name)).await?;
-    test.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"])?;
+    test.command(&["CONFIG", "SET", "maxmemory-policy", "allkeys-random"])?;
     overflow(&test)?;
     expect_eq!(test.command(&["KEYS", "*"])?.trim(), "", "the counter of tokens is not evicted");
     let next = raw.held(&test.claim(&name)).await?.token;
@@ -143,7 +143,8 @@ async fn eviction_lets_two_hold_and_tokens_grow(test: Test) -> Outcome {
     Ok(())
 }
 
-/// Makes the server evict every key that its policy allows.
+/// Makes the server evict every key that its policy allows. The policy must be a random one, because with the others,
+/// Redis 8 gives up as soon as a sample of its hash table is empty.
 fn overflow(test: &Test) -> io::Result<()> {
     test.command(&["CONFIG", "SET", "maxmemory", "1"])?;
     let _ = test.command(&["SET", "filler", "x"]);
@@ -153,7 +154,7 @@ fn overflow(test: &Test) -> io::Result<()> {
 async fn a_lock_keeps_its_holder_when_its_key_is_evicted(test: Test) -> Outcome {
     // This client believes that the server cannot evict.
     let intruder = test.raw_client().await?;
-    test.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"])?;
+    test.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-random"])?;
     test.command(&["CONFIG", "SET", "maxmemory", "1gb"])?;
     let raw = test.raw_client().await?;
     for (shares, is_handed_over) in [(Shares::ALL, false), (Shares::ONE, false), (Shares::ALL, true)] {
