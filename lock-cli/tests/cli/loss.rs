@@ -112,7 +112,8 @@ fn a_loss_found_at_the_release_replaces_only_the_exit_code_0() {
         let arguments = ["n", "--ttl=1h", "--", "sh", "-c", &script];
         let mut run = Process::start(&mut run_at(&redis.url(), &dir.path(""), &arguments));
         until("the lock is held", || dir.path("held").exists());
-        redis.ask("FLUSHALL");
+        // Unlike a flush, this goes unnoticed until the release.
+        assert!(redis.ask("DEL polylock:{n}").starts_with(":1"));
         fs::write(dir.path("gone"), "").unwrap();
         assert_eq!(run.code(), Some(expected));
         run.says("was lost");

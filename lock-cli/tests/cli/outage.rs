@@ -112,9 +112,10 @@ fn a_signal_during_the_release_does_not_hide_a_loss() {
     let (dir, redis) = (TestDir::new(), Redis::start());
     let url = format!("{}?ttl=1h&request_timeout=1m", redis.url());
     let mut run = start_command(&dir, &url, &[], 0);
-    redis.ask("FLUSHALL");
+    // Unlike a flush, this goes unnoticed until the release.
+    assert!(redis.ask("DEL polylock:{n}").starts_with(":1"));
     redis.ask("CLIENT PAUSE 60000 WRITE");
-    end_command(&dir);
+    end_command_and_wait(&dir, &run);
     until("the release waits", || redis.ask("INFO clients").contains("blocked_clients:1"));
     let since = Instant::now();
     run.signal(Signal::TERM);
@@ -148,7 +149,7 @@ fn end_command_during_an_outage(
     let run = start_command(dir, &url, options, code);
     // A replica keeps its data and refuses all writes, as in a failover.
     redis.ask(&format!("REPLICAOF 127.0.0.1 {}", free_port()));
-    end_command(dir);
+    end_command_and_wait(dir, &run);
     run
 }
 
@@ -178,4 +179,11 @@ fn start_command(dir: &TestDir, url: &str, options: &[&str], code: u8) -> Proces
 
 fn end_command(dir: &TestDir) {
     fs::write(dir.path("enough"), "").unwrap();
+}
+
+/// Also waits until polylock has seen the exit, so that a signal no longer interrupts the run. A write that reaches the
+/// server does not prove that, because the client also writes in the background.
+fn end_command_and_wait(dir: &TestDir, run: &Process) {
+    end_command(dir);
+    run.says("run ended");
 }
