@@ -5,7 +5,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.IntConsumer;
 import org.apache.curator.framework.CuratorFramework;
@@ -33,8 +32,7 @@ public class Curator {
                     long[] times = pair(known.computeIfAbsent(words[1], Curator::mutex));
                     answer(times[0] + " " + times[1]);
                 }
-                case "throughput", "new-names" ->
-                    answer("" + throughput(words[1], Integer.parseInt(words[2]), Double.parseDouble(words[3]), words[0].equals("new-names")));
+                case "throughput" -> answer("" + throughput(words[1], Integer.parseInt(words[2]), Double.parseDouble(words[3])));
                 case "contend" -> answer(contend(words[1], Integer.parseInt(words[2]), Integer.parseInt(words[3]), Long.parseLong(words[4])));
                 default -> throw new IllegalArgumentException(line);
             }
@@ -54,13 +52,12 @@ public class Curator {
         return new long[] {held - begin, System.nanoTime() - held};
     }
 
-    static long throughput(String name, int tasks, double seconds, boolean newNames) throws Exception {
+    static long throughput(String name, int tasks, double seconds) throws Exception {
         AtomicLong count = new AtomicLong();
         long end = System.nanoTime() + (long) (seconds * 1e9);
         together(0, tasks, task -> {
-            InterProcessMutex used = mutex(name + "-" + task);
+            InterProcessMutex mutex = mutex(name + "-" + task);
             while (System.nanoTime() < end) {
-                InterProcessMutex mutex = newNames ? mutex(name + "-" + Long.toHexString(ThreadLocalRandom.current().nextLong())) : used;
                 checked(mutex::acquire);
                 checked(mutex::release);
                 count.incrementAndGet();

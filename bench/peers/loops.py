@@ -2,11 +2,9 @@
 
 pair NAME                           acquires and releases once, and prints both times in nanoseconds
 throughput NAME TASKS SECONDS       runs one thread and lock for each task, and prints the number of pairs
-new-names NAME TASKS SECONDS        does the same with a new name for each pair
 contend NAME FIRST AFTER_LAST END   runs a thread for each waiter until the time END, and prints each hold
 """
 
-import random
 import sys
 import threading
 import time
@@ -22,14 +20,14 @@ def pair(lock):
     return held - begin, now() - held
 
 
-def throughput(make, name, tasks, seconds, new_names):
+def throughput(make, name, tasks, seconds):
     counts = [0] * tasks
     locks = [make(f"{name}-{task}") for task in range(tasks)]
     end = now() + int(seconds * 1e9)
 
     def work(task):
         while now() < end:
-            pair(make(f"{name}-{random.getrandbits(64):016x}") if new_names else locks[task])
+            pair(locks[task])
             counts[task] += 1
 
     together(work, range(tasks))
@@ -71,8 +69,8 @@ def serve(make):
             if name not in known:
                 known[name] = make(name)
             print(*pair(known[name]))
-        elif order in ("throughput", "new-names"):
-            print(throughput(make, name, int(rest[0]), float(rest[1]), order == "new-names"))
+        elif order == "throughput":
+            print(throughput(make, name, int(rest[0]), float(rest[1])))
         elif order == "contend":
             for hold in contend(make, name, range(int(rest[0]), int(rest[1])), int(rest[2])):
                 print(*hold)

@@ -60,21 +60,10 @@ impl ExternalClient {
         tasks: usize,
         span: Duration,
     ) -> Result<(u64, Duration)> {
-        self.count_pairs("throughput", name, tasks, span).await
-    }
-
-    /// Like [`throughput`](Self::throughput), for any of the peer's commands that counts acquire-release pairs.
-    pub(crate) async fn count_pairs(
-        &self,
-        command: &str,
-        name: &str,
-        tasks: usize,
-        span: Duration,
-    ) -> Result<(u64, Duration)> {
         let mut process = self.0.lock().await;
         let id: Vec<_> = process.program.id().into_iter().collect();
         let before = process::cpu_time(&id).unwrap_or_default();
-        let instruction = format!("{command} {name} {tasks} {}", span.as_secs_f64());
+        let instruction = format!("throughput {name} {tasks} {}", span.as_secs_f64());
         let answer = process.ask(&instruction, span + START).await?;
         let cpu = process::cpu_time(&id).unwrap_or_default().saturating_sub(before);
         let count = answer.first().ok_or_else(|| Failure::new("the peer did not report a count"))?;

@@ -20,8 +20,8 @@ enum Names {
     New,
 }
 
-/// Measures each contender of the throughput workload except *raw*, with one task and with 64. The locks' data is not
-/// removed, so do not use the server for anything else.
+/// Measures polylock and the *cheapest* lock, with one task and with 64. The locks' data is not removed, so do not use
+/// the server for anything else.
 ///
 /// # Errors
 ///
@@ -34,10 +34,8 @@ pub async fn new_names(url: &str, plan: &Plan) -> Result<Vec<NameRates>> {
     let mut target = Target::new(url)?;
     target.isolate(polylock::backend::scratch)?;
     let mut all = Vec::new();
-    for contender in
-        if plan.peers { contenders::on(&target, true) } else { contenders::rivals(&target, false) }
-    {
-        if contender.identity().kind != Kind::Raw && contender.lacks(Workload::Throughput).is_none() {
+    for contender in contenders::rivals(&target, false) {
+        if contender.lacks(Workload::Throughput).is_none() {
             let (contender, client) = (contender.identity(), contender.open(&target).await?);
             rate(&client, &target, TASKS, Names::Used, plan.warm_up(target.backend()) / 2).await?;
             all.extend([1, TASKS].map(|tasks| {
@@ -72,15 +70,9 @@ async fn rate(
     span: Duration,
 ) -> Result<f64> {
     let (prefix, begin) = (target.name("order"), now());
-    let pairs = match (client.external(), names) {
-        (Some(peer), Names::Used) => peer.throughput(&prefix, tasks, span).await?.0,
-        (Some(peer), Names::New) => peer.count_pairs("new-names", &prefix, tasks, span).await?.0,
-        (None, _) => {
-            let end = begin + span.as_nanos() as u64;
-            let task = |task| pairs(client.clone(), prefix.clone(), task, names, end);
-            together((0..tasks as u64).map(task)).await?.iter().sum()
-        }
-    };
+    let end = begin + span.as_nanos() as u64;
+    let task = |task| pairs(client.clone(), prefix.clone(), task, names, end);
+    let pairs: u64 = together((0..tasks as u64).map(task)).await?.iter().sum();
     Ok(pairs as f64 * 1e9 / (now() - begin) as f64)
 }
 
