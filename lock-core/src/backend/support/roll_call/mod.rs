@@ -153,12 +153,12 @@ impl RollCall {
         self.state.lock().amended.clone()
     }
 
-    /// Sends an acquire once this client is admitted, and remembers its grant. If the server has changed meanwhile,
-    /// the grant may be the old server's, so the acquire is repeated once.
+    /// Sends an acquire once this client is admitted, and remembers its grant. If the server has changed or lost
+    /// this client's entry meanwhile, the grant may be gone too, so the acquire is repeated.
     ///
     /// # Errors
     ///
-    /// Returns the error of `request`, and a transient error if the client is not admitted or the server has changed.
+    /// Returns the error of `request`, and a transient error if the client is not admitted.
     ///
     /// # Cancel safety
     ///
@@ -168,7 +168,7 @@ impl RollCall {
         claim: &Claim,
         request: impl Fn() -> F,
     ) -> Result<Attempt> {
-        for _ in 0..2 {
+        loop {
             let epoch = if claim.accept.contains(Fault::Failover) {
                 None
             } else {
@@ -194,7 +194,6 @@ impl RollCall {
                 }
             }
         }
-        Err(Error::new(ErrorKind::Unavailable, "the server keeps being replaced during the request"))
     }
 
     /// Sends a renewal, and remembers its result. If this client's entry has expired, it joins and renews again.
@@ -358,3 +357,6 @@ impl State {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;
